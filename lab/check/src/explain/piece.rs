@@ -49,7 +49,8 @@ pub fn narrowed(history: &History, level: Level, evidence: &Evidence) -> Option<
         Some(key) => positions_where(history, |operation| operation.key == key),
         None => (0..history.operations.len() as u32).collect(),
     };
-    // The usual violation is a stale read, which can be described without any trial.
+    // The usual violation is a stale read, which can be described without any trial. This is only a
+    // shortcut: the same patterns are tried on the piece below, for sets too.
     if history.model == ModelKind::Register
         && part.len() <= PAIRS_MAX
         && let Some(described) = sentence::describe(history, &part, &part)
@@ -72,7 +73,8 @@ pub fn narrowed(history: &History, level: Level, evidence: &Evidence) -> Option<
     // No known pattern fits. But the piece may be simple enough for an algorithm that gives a
     // reason. For a register that reason is not used. It would be a claim about the writes in the
     // piece, and the whole history may have further writes that make the claim false. Without a
-    // reason, the first impossible reply is accused.
+    // reason, the first impossible reply is accused. A reason is also used only if its evidence is
+    // sufficient, because the result claims that its operations show the violation by themselves.
     let alone = history.restricted(&operations);
     let (operations, reason) = match linearizable::check(&alone, &budget).0 {
         Verdict::Violated(found) if found.sufficient && history.model != ModelKind::Register => {
@@ -97,8 +99,11 @@ fn translate(positions: &[u32], kept: &[u32]) -> Vec<u32> {
 }
 
 /// When the last of the operations at which the search stopped completed. Operations that were
-/// called later are most likely not needed.
+/// called later are most likely not needed. If none of them was answered, the result is
+/// `Time::MAX`, which excludes no operation.
 fn last_completion(history: &History, evidence: &Evidence) -> Time {
+    // The checkers cite only operations of the history, but a user of the library can pass any
+    // evidence. An operation of unknown outcome is left out because it never completes.
     let cited = evidence.operations.iter().filter_map(|&i| history.operations.get(i as usize));
     let answered = cited.filter(|operation| operation.is_ok());
     answered.map(|operation| operation.completed).max().unwrap_or(Time::MAX)
@@ -138,6 +143,8 @@ fn smallest_of_units(
 ) -> Option<Vec<u32>> {
     // A failed operation had no effect, so it is never needed.
     let mut kept = positions_where(history, |operation| operation.outcome != Outcome::Failed);
+    // The history is known to violate, but a trial has a small budget, and may not confirm that. A
+    // piece is returned only if some check has confirmed it.
     if kept.len() > OPERATIONS_MAX || !violates(&history.restricted(&kept)) {
         return None;
     }
@@ -188,6 +195,7 @@ pub fn smallest(
     if !trial(&kept) {
         kept = all;
     }
+    // The removal of a read frees the writes that only it needed, so repeat until nothing changes.
     loop {
         let len_before = kept.len();
         remove_chunks(&mut kept, |kept, chunk| {

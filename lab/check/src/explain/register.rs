@@ -221,6 +221,7 @@ impl Register<'_> {
         let mut rivals: Vec<Rival> = Vec::new();
         for &suspect in suspects {
             let suspect = self.at(suspect);
+            // A failed operation, or a read without a result, names no value of the register.
             let Some(value) = suspect.value_written().or(suspect.value_read()) else { continue };
             if rivals.len() >= RIVALS_MAX || rivals.iter().any(|rival| rival.value == value) {
                 continue;
@@ -233,7 +234,8 @@ impl Register<'_> {
 
     /// The steps that prove that `newer` comes after every source of `old`, if that is certain.
     fn proof_of_newer(&self, old: &Observation, newer: u32) -> Option<SmallVec<[Edge; 2]>> {
-        // Everything comes after the initial value.
+        // The callers pass only observations that have a source. Without a write, that source is
+        // the initial value, and everything comes after it.
         let Some(source) = old.source else { return Some(SmallVec::new()) };
         if self.precedes(source, newer) {
             return Some(smallvec![edge(source, newer, Why::RealTime)]);
@@ -286,6 +288,8 @@ impl Register<'_> {
                 format!("{did}, which only a failed {kind} of {} wrote", who(attempt))
             }
             (Call::Read, None) => format!("{did}, which was never written"),
+            // The clause of a compare-and-set ends with its new value, so "which" would point at
+            // the wrong value. The expected value is named again instead.
             _ => format!("{did}, but no other operation wrote {}", self.assignment(by, value)),
         };
         match failed {
@@ -319,6 +323,7 @@ impl Register<'_> {
     fn overwritten(&self, old: &Observation) -> Option<Description> {
         let newer = self
             .all()
+            // A write of unknown outcome precedes nothing, so these writes did take effect.
             .filter(|&i| self.precedes(i, old.by))
             .filter(|&i| self.writes_other_than(i, old.value) && self.is_newer(old, i))
             .min_by_key(|&i| self.at(i).completed)?;
@@ -418,6 +423,8 @@ impl Register<'_> {
         if rival.value == self.history.initial {
             return None;
         }
+        // The write is a candidate even if it timed out, and so is not in `shown_by`: `first_shown`
+        // proves that it took effect.
         let mut candidates = std::iter::once(only_writer).chain(rival.shown_by.iter().copied());
         let of_order = candidates.find(|&i| self.is_newer(old, i))?;
         Some(Witnesses { of_presence: first_shown, of_order })
@@ -430,12 +437,15 @@ impl Register<'_> {
         observations: &[Observation],
     ) -> Option<Description> {
         let value = one.value;
+        // An observation that also writes is a compare-and-set. If it writes the value that it
+        // expected, that value stays for the next one.
         if !self.writes_other_than(one.by, value) {
             return None;
         }
         let other = observations.iter().find(|other| {
             other.by != one.by && other.value == value && self.writes_other_than(other.by, value)
         })?;
+        // If the value was there twice, each compare-and-set may have replaced one of the two.
         let times_there = self.writers(value).count() + usize::from(value == self.history.initial);
         if times_there > 1 {
             return None;
@@ -453,8 +463,11 @@ impl Register<'_> {
             return None;
         }
         let by = observation.by;
+        // Without a write, the one source is the initial value, which needs no explanation.
         let source = observation.source?;
         let Call::Cas { expected, .. } = self.at(source).call else { return None };
+        // The source may have timed out, so its own completion is no deadline for the write of the
+        // expected value. But the source had taken effect when `by` completed.
         let may_have_existed = expected == self.history.initial
             || self.writers(expected).any(|writer| !self.precedes(by, writer));
         if may_have_existed {
@@ -474,6 +487,8 @@ impl Register<'_> {
     fn wrongly_refused(&self, cas: u32) -> Option<Description> {
         let Call::Cas { expected, .. } = self.at(cas).call else { return None };
         let Some(Reply::Flag(false)) = self.at(cas).reply() else { return None };
+        // The write that was called last leaves the least room for another write in between. This
+        // pattern cites a write, so it does not cover a refusal of the initial value.
         let write = self.writers(expected).filter(|&write| self.precedes(write, cas)).last()?;
         // Another write can lie between the two, unless it completed before `write` was called, or
         // was called after `cas` had completed.

@@ -17,13 +17,14 @@ pub(crate) fn describe(history: &History, suspects: &[u32], part: &[u32]) -> Opt
     let description = match history.model {
         ModelKind::Register => register::describe(history, suspects, part)?,
         // An append produces a value that no write contains, so the key is no register then.
-        // Without appends, only stale reads are looked for. A value that no write contains may
-        // still be correct here, because this model takes nil and the empty text for the same
-        // value.
+        // Without appends, only stale reads are looked for. The other patterns rely on a value not
+        // having been written, but this model compares values as text: a write of 1 explains a read
+        // of "1", and a write of nil explains a read of "".
         ModelKind::KeyValue if !has_append(history, part) => {
             register::stale_read(history, suspects, part)?
         }
         ModelKind::Set => set::describe(history, suspects, part)?,
+        // The other models have no patterns here. The caller words their violations.
         _ => return None,
     };
     let Description { sentence, operations, cycle } = description;
@@ -67,6 +68,7 @@ pub(crate) fn of_order(history: &History, earlier: u32, later: u32) -> String {
             let newer = words::assignment(history, called_last.key, *new);
             format!("{did} after {newer} had replaced it")
         }
+        // This sentence states only the order in real time, so it is true of any two calls.
         _ => format!("{did} after {} had completed", words::the(history, completed_first)),
     }
 }

@@ -57,16 +57,19 @@ struct Set<'a> {
 pub(super) fn describe(history: &History, suspects: &[u32], part: &[u32]) -> Option<Description> {
     let reads: Vec<Read<'_>> =
         suspects.iter().filter_map(|&suspect| Read::of(history, suspect)).take(READS_MAX).collect();
+    // Every pattern accuses a read. Without one, indexing the set would be wasted.
     if reads.is_empty() {
         return None;
     }
     let set = Set::new(history, part);
-    // First the patterns that prove one read wrong by itself, then those that need two reads.
+    // First the patterns that prove one read wrong by itself, then those that need two reads. The
+    // later patterns rely on `not_added`: after it, every member of a read has an addition.
     for pattern in [Set::not_added, Set::duplicate, Set::missing, Set::removed, Set::reordered] {
         if let Some(description) = reads.iter().find_map(|read| pattern(&set, read)) {
             return Some(description);
         }
     }
+    // Each read is also paired with itself. That finds nothing, since it lacks none of its members.
     for pattern in [Set::vanished, Set::forked] {
         for one in &reads {
             if let Some(description) = reads.iter().find_map(|other| pattern(&set, one, other)) {
@@ -87,6 +90,7 @@ fn missed(operation: u32, read: u32) -> Vec<Edge> {
 }
 
 impl<'a> Read<'a> {
+    /// Returns `None` for an addition, a removal, or a read without a result.
     fn of(history: &'a History, by: u32) -> Option<Read<'a>> {
         let Reply::Values(members) = history.operations[by as usize].reply()? else { return None };
         Some(Read { by, members, distinct: members.iter().copied().collect() })
@@ -94,7 +98,9 @@ impl<'a> Read<'a> {
 }
 
 impl Element {
-    /// Takes note of an addition or removal. They must come in order of invocation.
+    /// Takes note of an addition or removal. They must come in order of invocation. A reply that
+    /// says "nothing changed" needs no special case: the element is present after any acknowledged
+    /// addition, and absent after any acknowledged removal.
     fn record(&mut self, history: &History, position: u32) {
         let operation = &history.operations[position as usize];
         match (&operation.call, &operation.outcome) {
@@ -116,6 +122,7 @@ impl Element {
                     self.acknowledged_remove = Some(position);
                 }
             }
+            // A failed removal had no effect, and no pattern cites one.
             _ => {}
         }
     }
@@ -142,6 +149,7 @@ impl<'a> Set<'a> {
         self.at(one).precedes(self.at(other))
     }
 
+    /// The operations on an element. All are `None` if nothing tried to add or remove it.
     fn element(&self, value: Value) -> Element {
         self.elements.get(&value).copied().unwrap_or_default()
     }
@@ -236,6 +244,8 @@ impl Set<'_> {
     fn removed(&self, read: &Read<'_>) -> Option<Description> {
         for &value in read.members {
             let element = self.element(value);
+            // `not_added` reports a member without an addition. A removal of unknown outcome proves
+            // nothing, because it may never have happened.
             let Some(add) = element.last_add else { continue };
             let Some(remove) = element.acknowledged_remove else { continue };
             // An addition that overlaps or follows the removal could have put the element back.
@@ -257,6 +267,8 @@ impl Set<'_> {
         // addition of a member, that one does too.
         let (first, lacking) = self.first_lacking(read)?;
         for &present in read.members {
+            // The member may come from any of its additions, so `first` must precede even the
+            // earliest. `not_added` reports a member that has none.
             let Some(second) = self.element(present).first_add else { continue };
             if !self.precedes(first, second) {
                 continue;
@@ -285,7 +297,8 @@ impl Set<'_> {
     }
 
     /// Two concurrent reads of which neither can be the earlier one, because each has an element
-    /// that the other lacks.
+    /// that the other lacks. Their times need no check: if one read preceded the other, `vanished`
+    /// would have reported them.
     fn forked(&self, one: &Read<'_>, other: &Read<'_>) -> Option<Description> {
         let (only_in_one, one_add) = self.only_in(one, other)?;
         let (only_in_other, other_add) = self.only_in(other, one)?;

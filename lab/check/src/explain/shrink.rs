@@ -113,11 +113,15 @@ fn violating_window(reads_from: &ReadsFrom, trial: &mut dyn FnMut(&[Op]) -> bool
         return reads_from.ops().collect();
     }
     let window = |start: usize, end: usize| {
+        // A trial takes its operations in ascending order. A read whose write lies before the
+        // window is dropped, or it would look like a read of a value that nobody wrote.
         let mut ops = order[start..end].to_vec();
         ops.sort_unstable();
         reads_from.closed(&ops)
     };
 
+    // The prefix up to `end` violates, and the prefix up to `too_early` is not known to. A trial
+    // that the work limit refuses counts as not violating, so the window stays longer then.
     let mut too_early = 0;
     let mut end = order.len();
     while end - too_early > 1 {
@@ -128,6 +132,7 @@ fn violating_window(reads_from: &ReadsFrom, trial: &mut dyn FnMut(&[Op]) -> bool
             too_early = middle;
         }
     }
+    // The window from `start` on violates, and the window from `too_late` on is not known to.
     let mut start = 0;
     let mut too_late = end;
     while too_late - start > 1 {
@@ -156,6 +161,7 @@ fn with_witnesses(reads_from: &ReadsFrom, history: &History, mut kept: Vec<Op>) 
         }
         // Prefer an answered witness. A compare-and-set of unknown outcome needs a witness itself.
         let witnesses = reads_from.ops().filter(is_witness);
+        // If no operation of the history read the write, there is no witness to add.
         let Some(witness) = witnesses.min_by_key(|&op| is_unknown(op)) else { continue };
         kept.push(witness);
         if is_unknown(witness) {
@@ -188,7 +194,9 @@ pub(crate) fn evidence(
     }
 }
 
-/// Translates a pattern, and the operations to show with it, into positions in the history.
+/// Translates a pattern, and the operations to show with it, into positions in the history. The
+/// evidence is not marked as sufficient, because only the caller knows whether these operations
+/// were checked by themselves.
 fn cite(
     reads_from: &ReadsFrom,
     history: &History,

@@ -27,6 +27,7 @@ pub fn headline(history: &History, level: Level, evidence: &Evidence) -> String 
     {
         return sentence;
     }
+    // Neither the checker nor a pattern has a sentence, so the headline only lists the operations.
     if evidence.reason.is_empty() {
         return sentence::no_order(history, &evidence.operations);
     }
@@ -68,7 +69,8 @@ fn reason_names_process(history: &History, evidence: &Evidence) -> bool {
 fn from_operations(history: &History, level: Level, evidence: &Evidence) -> Option<String> {
     let cited = &evidence.operations[..];
     // Eventual consistency cites two reads that disagree, although each was the last read of its
-    // process, and was called after all writes had completed.
+    // process, and was called after all writes had completed. Its checkers for sets and counters
+    // cite other operations, but write their own sentences, and so never get here.
     if level == Level::Eventual
         && let &[one, other] = cited
     {
@@ -76,6 +78,8 @@ fn from_operations(history: &History, level: Level, evidence: &Evidence) -> Opti
         let other = final_read(history, other);
         return Some(format!("when all writes had completed, {one} and {other}"));
     }
+    // The causal patterns claim only what sessions and reads show, which is true at every level.
+    // They know only plain registers, so for other models the steps are the only source.
     if history.model == ModelKind::Register {
         let described = causal::describe(history, cited);
         return Some(described.unwrap_or_else(|| sentence::no_order(history, cited)));
@@ -95,8 +99,12 @@ fn against_real_time(history: &History, evidence: &Evidence) -> Option<String> {
         let reverse = Edge { before: edge.after, after: edge.before, why: Why::RealTime };
         edge.why != Why::RealTime && evidence.cycle.contains(&reverse)
     };
+    // Only a cycle of two steps fits one sentence: "a before b" by the replies, and "b before a" by
+    // real time.
     let edge = evidence.cycle.iter().find(|edge| is_reversed_in_time(edge))?;
-    // The replies put `late` first, but it was called after `early` had completed.
+    // The replies put `late` first, but it was called after `early` had completed. The checkers'
+    // steps always name operations of the history. Only evidence that a user of the library has
+    // built can name others, and it then gets no sentence here.
     let late = history.operations.get(edge.before as usize)?;
     let early = history.operations.get(edge.after as usize)?;
     let did = format!("{} {}", words::who(history, late), words::did(history, late));

@@ -34,6 +34,7 @@ impl Units {
             | ModelKind::Stack
             | ModelKind::PriorityQueue
             | ModelKind::Set => true,
+            // A change of these objects affects later replies, so only their reads are units.
             ModelKind::Counter | ModelKind::Bank | ModelKind::KeyValue | ModelKind::Versioned => {
                 false
             }
@@ -48,10 +49,14 @@ impl Units {
                 groups.push(vec![i]);
                 continue;
             }
+            // An operation that joins no group can never be removed. That holds for a change
+            // without a known element, and for the operations on an element that a read or drain
+            // returned.
             let Some(element) = element_of(operation) else { continue };
             if !has_elements || observed.contains(&element) {
                 continue;
             }
+            // The first operation on an element starts a new group at the end of the list.
             let group = *group_of.entry(element).or_insert(groups.len());
             if group == groups.len() {
                 groups.push(Vec::new());
@@ -97,6 +102,8 @@ fn observed_elements(
             (Call::Read, Some(Reply::Value(element))) => {
                 all.insert(*element);
             }
+            // A dequeue of one element does not hold that element back. It belongs to the element's
+            // unit, and is removed together with the enqueue.
             _ => {}
         }
     }

@@ -92,6 +92,8 @@ impl Phrase<'_> {
             (Call::Cas { expected, new }, _) => {
                 format!("replaced {} by {}", self.assignment(*expected), self.value(*new))
             }
+            // An unnamed key gets a stand-in only where the verb would otherwise be the whole
+            // phrase, as here and in "acquired the lock". "acquired with token 7" needs none.
             (Call::Delete, _) => format!("deleted {}", self.key_or("it")),
             (Call::Append(new), _) => format!("appended {}{}", self.value(*new), self.key("to ")),
             (Call::Add(new), _) => format!("added {}{}", self.value(*new), self.key("to ")),
@@ -105,6 +107,8 @@ impl Phrase<'_> {
             }
             (Call::Acquire, _) => format!("acquired {}", self.key_or("the lock")),
             (Call::Release, _) => format!("released {}", self.key_or("the lock")),
+            // Accounts are printed exactly as the input names them, without the quoting and
+            // shortening of `key`. The same holds in balances.
             (Call::Transfer(transfer), _) => format!(
                 "transferred {} from {} to {}",
                 transfer.amount,
@@ -122,6 +126,7 @@ impl Phrase<'_> {
     fn read(&self) -> String {
         match self.operation.reply() {
             Some(Reply::Values(pair)) if self.history.model == ModelKind::Versioned => {
+                // A reply that is not a pair is malformed, and has no value to show.
                 let [version, value] = pair[..] else { return "read".to_string() };
                 format!("read {} (version {})", self.assignment(value), self.value(version))
             }
@@ -154,6 +159,8 @@ impl Phrase<'_> {
     /// "write of x=2".
     fn noun(&self) -> String {
         match (&self.operation.call, self.operation.reply()) {
+            // `result` would show the reply of a versioned register as the list `[version value]`.
+            // Such a read takes the last arm, where `did` tells the version from the value.
             (Call::Read, Some(reply)) if self.history.model != ModelKind::Versioned => {
                 format!("read of {}", self.result(reply))
             }
@@ -165,6 +172,7 @@ impl Phrase<'_> {
             (Call::Append(new), _) => format!("append of {}", self.assignment(*new)),
             (Call::Add(new), _) => format!("addition of {}", self.assignment(*new)),
             (Call::Remove(old), _) => format!("removal of {}", self.assignment(*old)),
+            // The other calls have no noun of their own: "operation (enqueued 3)".
             _ => format!("operation ({})", did(self.history, self.operation)),
         }
     }
@@ -273,6 +281,8 @@ fn spell_reply(history: &History, reply: &Reply) -> String {
                 more => format!("[{} and {more} more]", shown.join(" ")),
             }
         }
+        // Omitted balances need no "and 3 more": `MEMBERS_SHOWN` balances are already longer than
+        // `clip` allows, so its "…" shows that the list is incomplete.
         Reply::Balances(balances) => {
             let shown: Vec<String> = balances
                 .iter()
@@ -282,6 +292,7 @@ fn spell_reply(history: &History, reply: &Reply) -> String {
             clip(&format!("{{{}}}", shown.join(", ")))
         }
         Reply::Txn(accesses) => spell_accesses(history, accesses),
+        // Only a request to etcd's store gets such a reply, and `spell_etcd` words those.
         Reply::Etcd(_) => "an answer".to_string(),
     }
 }
@@ -300,6 +311,8 @@ fn spell_access(history: &History, access: &Access) -> String {
         AccessKind::Write(new) => format!("write {key}={}", value(history, *new)),
         AccessKind::Append(new) => format!("append {} to {key}", value(history, *new)),
         AccessKind::ReadList(Some(list)) => {
+            // The list is shortened as one text, which keeps its end, where the latest appends are.
+            // So its elements are not shortened one by one.
             let elements: Vec<String> =
                 list.iter().map(|element| quoted(history.value(*element))).collect();
             format!("read {key}=[{}]", clip(&elements.join(" ")))
@@ -307,7 +320,9 @@ fn spell_access(history: &History, access: &Access) -> String {
     }
 }
 
-/// A request to etcd's store, with the revision of its reply: "wrote x=1 at revision 7".
+/// A request to etcd's store, with the revision of its reply: "wrote x=1 at revision 7". The
+/// importers store every key of etcd as text, so `key` would put quotes around a key such as 3.
+/// Keys are printed as they are instead, and the caller shortens the whole phrase.
 fn spell_etcd(history: &History, request: &Request, reply: Option<&Reply>) -> String {
     let reply = match reply {
         Some(Reply::Etcd(reply)) => Some(&**reply),
@@ -340,6 +355,7 @@ fn spell_etcd(history: &History, request: &Request, reply: Option<&Reply>) -> St
 
 /// What a range request found, as the text that follows its key.
 fn spell_range_result(history: &History, body: &ReplyBody) -> String {
+    // The store refused the read, or its result was not recorded.
     let ReplyBody::Range(found) = body else { return String::new() };
     match &*found.pairs {
         [] => " (nothing there)".to_string(),
@@ -401,6 +417,7 @@ fn clip(text: &str) -> String {
         return text.to_string();
     }
     let tail_length = VALUE_CHARACTERS_MAX / 3;
+    // The "…" takes one character.
     let head_length = VALUE_CHARACTERS_MAX - tail_length - 1;
     let head: String = text.chars().take(head_length).collect();
     let tail = text.char_indices().rev().nth(tail_length - 1).map_or("", |(at, _)| &text[at..]);

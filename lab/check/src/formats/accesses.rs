@@ -48,6 +48,7 @@ fn access_from_form(
         _ => return Err(access.expected(EXPECTED)),
     };
     let name = f.name().map(|name| mapping.access_name(name));
+    // A write or an append without its value says nothing about what was stored.
     if value.is_none() && !matches!(name, Some("r" | "read")) {
         return Err(access.expected(EXPECTED));
     }
@@ -86,6 +87,9 @@ pub(super) fn from_raw(builder: &mut Builder, raw: RawValue) -> Result<Box<[Acce
     list.into_iter().map(|access| access_from_raw(builder, access)).collect()
 }
 
+/// Converts `[f key value]`. This accepts less than `access_from_form`, because it mirrors the
+/// survey's rule for recognizing such values: three parts, and a built-in name as `f`. The survey
+/// takes such a history for one of registers, so a list that was read is a single value here.
 fn access_from_raw(builder: &mut Builder, access: RawValue) -> Result<Access, Expected> {
     let parts: Vec<RawValue> = match access {
         RawValue::Values(parts) => parts.iter().copied().map(RawValue::One).collect(),
@@ -173,11 +177,13 @@ pub(super) fn restore_nil_registers(history: &mut History) {
 /// registers, which more checkers understand. Returns whether it did.
 pub(super) fn convert_to_registers(history: &mut History) -> bool {
     let all_are_single = history.operations.iter().all(|op| single_access(&op.call).is_some());
+    // `all` is true of an empty history too, but nothing there speaks for registers.
     if history.operations.is_empty() || !all_are_single {
         return false;
     }
     history.model = ModelKind::Register;
     for operation in &mut history.operations {
+        // The check above has shown that every operation has such an access.
         let Some(access) = single_access(&operation.call) else { continue };
         operation.key = access.key;
         operation.call = match access.kind {

@@ -61,6 +61,7 @@ fn parse_case<'a>(
     // A case may span many lines, and reports name the line of each operation.
     let mut line = piece.place.line;
     let mut counted_until = 0;
+    // `OPERATIONS_MAX` needs no check here: the parser's limit on the values in a case is lower.
     for operation in operations {
         let start = operation.at as usize;
         let passed = &piece.text.as_bytes()[counted_until..start];
@@ -76,6 +77,7 @@ fn parse_case<'a>(
     Ok(buffer)
 }
 
+/// The case's own name, or else `input#id`. An ID alone is unique only within its input.
 fn history_name(case: &Form<'_>, input_name: &str) -> String {
     match (case.get_some("name"), case.get_some("id")) {
         (Some(name), _) => datum(name).to_string(),

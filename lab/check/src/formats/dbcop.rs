@@ -53,13 +53,15 @@ pub(super) fn read(
     if is_empty {
         return Err(ImportError::new(format, Place::START, "sessions, but there are none"));
     }
+    // An input that consists of objects must not get an additional, empty history.
     if bare_sessions.transaction_count() > 0 {
         sink(bare_sessions.finish(options));
     }
     Ok(())
 }
 
-/// Parses an object with `params` and `data`.
+/// Parses an object with `params` and `data`. `line` is where the object begins. All its
+/// transactions are reported with that line.
 fn parse_history(object: &Form<'_>, input_name: &str, line: u32) -> Result<Sessions, Malformed> {
     let name = match object.get_some("params").and_then(|params| params.get_some("id")) {
         Some(id) => format!("{input_name}#{}", datum(id)),
@@ -101,6 +103,7 @@ fn parse_transaction(
     for event in events {
         accesses.push(parse_event(sessions, event)?);
     }
+    // The versions of dbcop differ in the name of this field, as they do in `value` and `version`.
     let success = transaction.get("success").or_else(|| transaction.get("committed"));
     let is_committed = success.and_then(Form::bool) != Some(false);
     Ok(Transaction { accesses, is_committed, line })
@@ -123,7 +126,9 @@ fn parse_event(sessions: &mut Sessions, event: &Form<'_>) -> Result<Access, Malf
     if verb == Verb::Write && value == Datum::Nil {
         return Err(event.expected(EXPECTED_EVENT));
     }
-    // The value of a failed read did not come from the database, so it must not be judged.
+    // The value of a failed read did not come from the database, so it must not be judged. A write
+    // is kept whatever its own `success` says: whether it took effect is decided by its transaction
+    // alone.
     if verb == Verb::Read && event.get("success").and_then(Form::bool) == Some(false) {
         return Ok(sessions.failed_read(datum(variable)));
     }

@@ -128,6 +128,7 @@ impl<'a> Line<'a> {
             for event in events.split_whitespace() {
                 accesses.push(self.parse_event(sessions, event)?);
             }
+            // A `!` directly after the closing bracket marks an aborted transaction.
             let is_committed = !after.starts_with('!');
             sessions.add(process, Transaction { accesses, is_committed, line: self.number });
             if sessions.transaction_count() > OPERATIONS_MAX {
@@ -145,6 +146,7 @@ impl<'a> Line<'a> {
         };
         let value = match value.parse() {
             Ok(number) => Datum::Int(number),
+            // `?` is the initial value, which can be read but not written.
             Err(_) if verb == Verb::Read && value == "?" => Datum::Nil,
             Err(_) => return Err(self.expected(event, "a whole number as the value")),
         };

@@ -82,7 +82,8 @@ impl Preamble {
         let mut has_edn_comment = false;
         loop {
             let is_edn_comment = rest.starts_with(b";");
-            // People paste a history with a note, a Markdown fence or a heading before it.
+            // People paste a history with a note, a Markdown fence or a heading before it. A
+            // heading needs its space, because `#` without one starts an EDN tag or set.
             let is_note =
                 rest.starts_with(b"//") || rest.starts_with(b"```") || rest.starts_with(b"# ");
             if !is_edn_comment && !is_note {
@@ -97,6 +98,7 @@ impl Preamble {
 
 /// Whether one of the first lines is an event, or a message of one of Jepsen's loggers.
 fn is_jepsen_log(head: &[u8]) -> bool {
+    // `detect` is public, so its caller may pass a whole file instead of a head.
     let text = String::from_utf8_lossy(&head[..head.len().min(HEAD_BYTES)]);
     let mut lines = text.lines().take(LOG_LINES_TO_DETECT);
     lines.any(|line| jepsen_log::is_event(line) || line.contains("jepsen."))
@@ -107,6 +109,7 @@ fn detect_in_brackets(content: &[u8]) -> Result<Format, ImportError> {
     let is_opening = |byte: &u8| byte.is_ascii_whitespace() || b"[{(,".contains(byte);
     let first_key = content.iter().take_while(|byte| is_opening(byte)).count();
     match content.get(first_key) {
+        // These start a keyword, a comment and a tag, none of which JSON has.
         Some(b':' | b';' | b'#') => Ok(Format::Edn),
         // Without any key, EDN's parser will say what is missing.
         Some(b'}' | b']') | None => Ok(Format::Edn),

@@ -50,6 +50,8 @@ fn count_remaining_elements(history: &History) -> HashMap<Key, usize, FixedState
             (Call::Enqueue(_), Outcome::Ok(_) | Outcome::Unknown) => *count += 1,
             // A dequeue that returned nil found the queue empty, and took nothing.
             (Call::Dequeue, Outcome::Ok(Reply::Value(value))) if *value != Value::NIL => {
+                // A dequeue may be invoked before the enqueue of its element, or return an element
+                // that nobody enqueued. The count then ends up too high, which is the safe side.
                 *count = count.saturating_sub(1);
             }
             _ => {}

@@ -55,6 +55,7 @@ impl Encoding {
         // A carriage return at the very end does not count: the head may have cut `\r\n` in two.
         let first_return = head.iter().position(|byte| *byte == b'\r');
         let has_return = first_return.is_some_and(|at| at + 1 < head.len());
+        // Any line feed rules out an old Mac: the carriage returns then belong to `\r\n`.
         if has_return && !head.contains(&b'\n') {
             return Encoding::OldMac { mark };
         }
@@ -116,11 +117,13 @@ impl<R: BufRead> Decoded<R> {
     fn partial_bytes(&self, chunk: &[u8]) -> usize {
         let (units, odd_byte) = chunk.as_chunks::<2>();
         let last_unit = match self.encoding {
+            // These bytes are passed on one by one, so a chunk may end inside a character.
             Encoding::Utf8 { .. } | Encoding::OldMac { .. } => return 0,
             Encoding::Utf16Little { .. } => units.last().copied().map(u16::from_le_bytes),
             Encoding::Utf16Big { .. } => units.last().copied().map(u16::from_be_bytes),
         };
         let ends_in_character = last_unit.is_some_and(|unit| HIGH_SURROGATES.contains(&unit));
+        // The first half of a character is one unit of 2 bytes, and must wait for the second half.
         if ends_in_character { 2 + odd_byte.len() } else { odd_byte.len() }
     }
 

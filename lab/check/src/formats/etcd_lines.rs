@@ -12,7 +12,10 @@
 //! that it was not recorded.
 //!
 //! A *form* is a parsed JSON or EDN value. `fields::check` refuses an object in which the name of a
-//! field looks misspelt.
+//! field looks misspelt. It needs a list of the object's names, and such lists exist only for
+//! ranges, puts, comparisons, replies and pairs. That is a limitation, not a rule of the format: in
+//! any other object, such as a delete, a transaction, a lease or a watch, a misspelt field counts
+//! as missing.
 
 use super::fields;
 use super::form::{Form, Malformed, datum};
@@ -99,6 +102,7 @@ fn compare(builder: &mut Builder, object: &Form<'_>) -> Result<Compare, Malforme
         _ => return Err(object.expected("\"target\": version, create, mod, value or lease")),
     };
     let result = match object.get("result").and_then(Form::name) {
+        // As in etcd's API, equality is the default.
         None | Some("=") => CompareResult::Equal,
         Some("!=") => CompareResult::NotEqual,
         Some(">") => CompareResult::Greater,
@@ -117,6 +121,8 @@ pub(super) fn reply(
     fields::check(&fields::REPLY, object)?;
     let revision = number(object, "revision", 0)?;
     if let Some(error) = object.get_some("error") {
+        // These three errors are definite answers, which can be checked. After any other error the
+        // outcome is unknown, and the line must say so with its `type` instead.
         let body = match error.name() {
             Some("compacted") => ReplyBody::Compacted,
             Some("future") => ReplyBody::FutureRevision,
@@ -183,6 +189,7 @@ pub(super) fn add_watch(
     line: u32,
 ) -> Result<(), Malformed> {
     let request = object.get("watch").ok_or_else(|| object.expected("\"watch\""))?;
+    // The client appears only in messages, so it may be left out.
     let client = number(request, "client", 0)?;
     let key = key(builder, request)?;
     let end = range_end(builder, request);
@@ -208,6 +215,8 @@ fn watch_response(
     let kind = if is_progress { ResponseKind::Progress } else { ResponseKind::Events };
     let events = array(builder, object, "events", watch_event)?;
     let revision = number(object, "revision", 0)?;
+    // Only the check for leases that expire too early uses the time, so a response may lack it. The
+    // 0 is no marker: that check takes such a response as received at time 0.
     let time = match object.get_some("time") {
         Some(time) => time_scale.ticks(time, "time")?,
         None => 0,
@@ -226,7 +235,8 @@ fn watch_event(builder: &mut Builder, object: &Form<'_>) -> Result<WatchEvent, M
     let previous = match object.get("previous") {
         // The previous state was not recorded, and is not checked.
         None => None,
-        // `null` claims that the key did not exist.
+        // `null` claims that the key did not exist. Any other value that is not an object has no
+        // state to compare either, and is read like `null`.
         Some(previous) if previous.map().is_none() => Some(None),
         Some(previous) => Some(Some(state_of_key(builder, key, previous)?)),
     };
@@ -240,6 +250,7 @@ fn single_entry<'f, 'a>(
     expected: &'static str,
 ) -> Result<(&'f str, &'f Form<'a>), Malformed> {
     match object.map() {
+        // A name that is not a text becomes "", which the callers refuse like any unknown name.
         Some([(name, body)]) => Ok((name.name().unwrap_or_default(), body)),
         _ => Err(object.expected(expected)),
     }

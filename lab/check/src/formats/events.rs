@@ -75,6 +75,8 @@ impl EventParser<'_> {
             return Err(map.expected("an operation as a map"));
         }
         self.field_checker.check(map)?;
+        // Only an event that names a process other than a client is skipped. An event without the
+        // field is kept: some histories name no processes, and the script then assigns them.
         let process = map.get("process");
         if process.is_some_and(|process| !is_client(process)) {
             return Ok(());
@@ -94,7 +96,8 @@ impl EventParser<'_> {
             return Err(map.expected("an operation with f or value"));
         }
         // The value of a `:fail` or an `:info` may be anything, such as an error message. It is not
-        // needed if the invocation has the argument.
+        // needed if the invocation has the argument. In a history without invocations, it is the
+        // only record of the argument, and must be parsed.
         let is_unsuccessful = matches!(event_type, EventType::Fail | EventType::Info);
         let is_value_unneeded = is_unsuccessful && self.script.has_invocations();
         let value = match value {
@@ -119,6 +122,7 @@ impl EventParser<'_> {
             key,
             value,
             time: self.parse_time(map),
+            // The ID only names the operation in messages, so an unusable `index` is no error.
             id: map.get("index").and_then(Form::unsigned_number),
             line,
             is_final_read,
@@ -140,7 +144,7 @@ impl EventParser<'_> {
 }
 
 /// Whether a process is a client of the store. Jepsen also records the actions of its *nemesis*,
-/// the process that injects faults.
+/// the process that injects faults. A client is named by a whole number or by any other name.
 fn is_client(process: &Form<'_>) -> bool {
     process.int().is_some() || process.name().is_some_and(|name| name != "nemesis")
 }

@@ -63,7 +63,8 @@ pub(super) const HEADER: Schema = Schema {
     synonyms: SYNONYMS,
 };
 
-// The parts of requests to etcd's store, and of its replies.
+// The parts of requests to etcd's store, and of its replies. A part without a schema here, such as
+// a delete or a watch, is not checked for misspelt fields.
 pub(super) const RANGE: Schema = Schema::new(&["key", "end", "revision", "limit", "serializable"]);
 pub(super) const PUT: Schema = Schema::new(&["key", "value", "lease"]);
 pub(super) const COMPARE: Schema = Schema::new(&["key", "target", "result", "to"]);
@@ -86,11 +87,15 @@ pub(super) const EVENT: Schema = Schema {
 
 /// Refuses an object with an unknown field that resembles a field that the object lacks.
 pub(super) fn check(schema: &Schema, object: &Form<'_>) -> Result<(), Malformed> {
+    // A value that is not an object has no names to check, and a key that is not a text cannot be a
+    // misspelt name. Whether either is acceptable is the caller's decision.
     for (field, _) in object.map().unwrap_or_default() {
         let Some(name) = field.name() else { continue };
         if schema.names.contains(&name) {
             continue;
         }
+        // If the real field is present too, the similar name is an additional field, and no
+        // mistake.
         if let Some(meant) = schema.meant(name)
             && object.get(meant).is_none()
         {
@@ -117,6 +122,7 @@ impl FieldChecker {
     pub(super) fn check(&mut self, object: &Form<'_>) -> Result<(), Malformed> {
         let entries = object.map().unwrap_or_default();
         let names = entries.iter().map(|(field, _)| field.name().unwrap_or_default());
+        // The result depends on the names alone, so the same names are accepted again.
         if names.clone().eq(self.last_names.iter().map(String::as_str)) {
             return Ok(());
         }
@@ -158,6 +164,7 @@ impl Schema {
         if HARMLESS.contains(&name) {
             return None;
         }
+        // Fields are looked up by their exact names, so `End` is a mistake for `end` too.
         let name = name.to_ascii_lowercase();
         // Several schemas share one list of synonyms, so the correct name may not be in this one.
         if let Some((_, correct)) = self.synonyms.iter().find(|(synonym, _)| *synonym == name)

@@ -17,7 +17,7 @@ use std::ops::Range;
 
 use crate::history::Datum;
 
-/// Levels of nesting in a history in JSON or EDN.
+/// Levels of nesting in a history in JSON or EDN; this bounds the stack of the recursive parser.
 pub const DEPTH_MAX: u32 = 64;
 
 /// Values inside one top-level JSON or EDN value; this bounds the memory of the parser.
@@ -223,7 +223,7 @@ impl<'a> Parser<'a> {
         while let Some(byte) = self.peek() {
             match (byte, self.notation) {
                 (b' ' | b'\t' | b'\n' | b'\r', _) | (b',' | b'\x0c', Notation::Edn) => self.at += 1,
-                // A no-break space.
+                // The two bytes of a no-break space in UTF-8.
                 (0xc2, _) if self.peek_second() == Some(0xa0) => self.at += 2,
                 (b';', Notation::Edn) => {
                     while self.peek().is_some_and(|byte| byte != b'\n') {
@@ -273,6 +273,8 @@ impl<'a> Parser<'a> {
             let at = self.at as u32;
             return Ok(Form { at, kind: self.sequence(b'}', depth)? });
         }
+        // Skip the tag's name. A tag counts as a level of nesting, so that a long chain of tags
+        // cannot overflow the stack.
         self.skip_to_delimiter();
         self.form(depth + 1)
     }
@@ -343,6 +345,7 @@ impl<'a> Parser<'a> {
                 self.require(b':', "':'")?;
             }
             self.skip_space(depth)?;
+            // `form` would refuse the brace too, but without saying that a key lacks its value.
             if self.peek() == Some(b'}') {
                 return Err(self.expected("a value for the key before"));
             }
@@ -411,6 +414,7 @@ impl<'a> Parser<'a> {
     }
 
     fn hex_unit(&mut self) -> Result<u32, Malformed> {
+        // If the text ends early, the empty digits fail to parse below.
         let digits = self.text.get(self.at..self.at + 4).unwrap_or_default();
         let Ok(unit) = u32::from_str_radix(digits, 16) else {
             return Err(self.expected("four hexadecimal digits"));
@@ -424,6 +428,7 @@ impl<'a> Parser<'a> {
     fn short_integer(&mut self) -> Option<i64> {
         let rest = &self.text.as_bytes()[self.at..];
         let length = rest.iter().take(SAFE_DIGITS).take_while(|byte| byte.is_ascii_digit()).count();
+        // A longer number has a digit here, so the sum below cannot overflow.
         if !matches!(rest.get(length), Some(b',' | b' ' | b']' | b'}' | b'\n')) {
             return None;
         }
@@ -439,8 +444,10 @@ impl<'a> Parser<'a> {
         match (atom, self.notation) {
             ("true", _) => Ok(Kind::Bool(true)),
             ("false", _) => Ok(Kind::Bool(false)),
+            // `null` is nil in EDN too. Read as a symbol, it would be a value that nobody wrote.
             ("nil", Notation::Edn) | ("null", _) => Ok(Kind::Nil),
             _ if is_number(atom) => Ok(number(atom)),
+            // The first byte was a delimiter, such as a stray closing bracket.
             ("", _) => Err(self.expected("a value")),
             (_, Notation::Edn) => Ok(Kind::Word(atom.strip_prefix(':').unwrap_or(atom))),
             (_, Notation::Json) => {
@@ -468,6 +475,8 @@ impl<'a> Parser<'a> {
     }
 }
 
+/// Whether an atom starts like a number. The rest is not checked, because `number` keeps anything
+/// other than a 64-bit integer as text: `1.5`, `1/2` or `7N`.
 fn is_number(atom: &str) -> bool {
     matches!(atom.as_bytes(), [b'0'..=b'9', ..] | [b'-' | b'+', b'0'..=b'9', ..])
 }
@@ -510,6 +519,7 @@ fn normalized_text(form: &Form<'_>) -> String {
                 .collect();
             format!("{{{}}}", texts.join(" "))
         }
+        // Without its quotes, `["1"]` would equal `[1]`.
         Kind::Text(text) => format!("{text:?}"),
         _ => datum(form).to_string(),
     }

@@ -139,7 +139,7 @@ impl Function {
         }
     }
 
-    /// The name that messages use.
+    /// The name that messages use. Every function is in `NAMES`, so it is never empty.
     pub(super) fn name(self) -> &'static str {
         NAMES.iter().find(|(function, _)| *function == self).map_or("", |(_, name)| name)
     }
@@ -177,6 +177,7 @@ impl Function {
                 &[Read, Insert, TakeMin, Enqueue, Dequeue, Drain, Add, Push, Pop]
             }
             ModelKind::Mutex => &[Read, Acquire, Release],
+            // Transactions may mix lists and registers, so both models accept both changes.
             ModelKind::ListAppend => &[Read, Write, Append, Txn],
             ModelKind::TxnRegister => &[Read, Write, Append, Txn],
             ModelKind::Bank => &[Read, Transfer],
@@ -237,8 +238,9 @@ impl Mapping {
         self.function(name).map_err(|expected| f.expected(expected))
     }
 
-    /// Translates the user's name for a read, write or append inside a transaction. Any other name
-    /// is returned as it is.
+    /// Translates the user's name for an access inside a transaction to the built-in name. A name
+    /// that the user has not declared is returned as it is. The caller refuses all results but a
+    /// read, a write and an append.
     pub(super) fn access_name<'a>(&self, name: &'a str) -> &'a str {
         self.declared(name).map_or(name, |function| function.name())
     }

@@ -20,6 +20,7 @@ use crate::reading::is_single_object;
 /// `by_user` and `by_file` are those declared values.
 pub(super) fn choose(builder: &mut Builder, by_user: Option<&Datum>, by_file: Option<&Datum>) {
     let history = builder.history_mut();
+    // The convention is one of plain registers. Other objects start empty, or as declared.
     if !matches!(history.model, ModelKind::Register | ModelKind::TxnRegister) {
         return;
     }
@@ -30,13 +31,15 @@ pub(super) fn choose(builder: &mut Builder, by_user: Option<&Datum>, by_file: Op
         ignore_nil_reads(builder);
         return;
     }
+    // A declared value is never replaced by a guess, even if it is nil.
     if by_user.is_some() || by_file.is_some() {
         return;
     }
     // If 0 occurs nowhere in the history, no read has returned it.
     let Some(zero) = history.values.find(&Datum::Int(0)).map(Value) else { return };
     let Some((line, early_read)) = first_early_read(history, zero) else { return };
-    // A history has no real time if each of its processes has a clock of its own.
+    // A history has no real time if each of its processes has a clock of its own. A read of nil
+    // shows that this store returns nil for an unwritten register, and not 0.
     let follows_convention = is_single_object(history) || history.clock == Clock::PerProcess;
     if follows_convention && !has_nil_read(history) {
         history.initial = zero;
@@ -44,7 +47,8 @@ pub(super) fn choose(builder: &mut Builder, by_user: Option<&Datum>, by_file: Op
             "0 is read here, so the initial value is assumed to be 0; --initial nil overrides that";
         builder.warn(WarningKind::Assumption, line, || message.into());
     } else if early_read == EarlyRead::BeforeWritesOfZero {
-        // The checker will find a violation, whose cause may be just the missing option.
+        // The checker will find a violation, whose cause may be just the missing option. The other
+        // kind of early read needs no warning, because a write of 0 may explain it.
         let message = "0 is read here before it is written, but the initial value is assumed to be \
             nil; --initial 0 overrides that";
         builder.warn(WarningKind::Assumption, line, || message.into());
@@ -72,6 +76,7 @@ struct FirstWrites {
 impl FirstWrites {
     /// Whether `read`, which returned 0 for this key, is early.
     fn classify(self, read: &Operation, clock: Clock) -> Option<EarlyRead> {
+        // If nothing writes 0, the read is early whatever the times are.
         if self.zero_invoked == NEVER {
             return Some(EarlyRead::BeforeWritesOfZero);
         }
@@ -114,6 +119,8 @@ fn first_early_read(history: &History, zero: Value) -> Option<(u32, EarlyRead)> 
     None
 }
 
+/// Whether some operation certainly saw nil. A compare-and-set from nil that timed out does not
+/// count, because it may never have taken effect.
 fn has_nil_read(history: &History) -> bool {
     let answered = (0..history.operations.len()).filter(|&i| history.operations[i].is_ok());
     answered.flat_map(|i| values_read(history, i)).any(|(_, value)| value == Value::NIL)
@@ -159,6 +166,7 @@ fn ignore_nil_reads(builder: &mut Builder) {
     }
     let mut has_ignored = false;
     for operation in &mut history.operations {
+        // This matches only plain reads. A read of nil inside a transaction is still checked.
         if operation.value_read() == Some(Value::NIL) {
             operation.outcome = Outcome::Ok(Reply::Done);
             has_ignored = true;

@@ -240,16 +240,22 @@ impl Interpretation {
         raw: RawValue,
     ) -> Result<Box<[Access]>, Expected> {
         if let RawValue::Accesses(mut accesses) = raw {
+            // The parser took `[:r x [1]]` for the read of a list. Here `[1]` is a register's
+            // value.
             if self.model == ModelKind::TxnRegister {
                 accesses::lists_to_values(builder, &mut accesses);
             }
             return Ok(accesses);
         }
+        // The accesses were not recognized by the parser. A `txn` gets here only with a value that
+        // has none, such as nil, and is refused.
         if self.values_are_accesses || function == Function::Txn {
             return accesses::from_raw(builder, raw);
         }
         let has_lists = self.model == ModelKind::ListAppend;
         let kind = match (function, raw) {
+            // `Nothing` is a read without a value field, so its result is unknown. A value of nil
+            // is a result, and takes one of the next two arms.
             (Function::Read, RawValue::Nothing) if has_lists => AccessKind::ReadList(None),
             (Function::Read, RawValue::Nothing) => AccessKind::Read(None),
             (Function::Read, raw) if has_lists => {
@@ -258,6 +264,7 @@ impl Interpretation {
             }
             (Function::Read, raw) => AccessKind::Read(Some(raw.into_value(builder))),
             (Function::Append, raw) => AccessKind::Append(raw.into_value(builder)),
+            // `check_function` has left only the write.
             (_, raw) => AccessKind::Write(raw.into_value(builder)),
         };
         Ok(Box::new([Access { key, kind }]))
@@ -318,11 +325,14 @@ impl Interpretation {
     ) -> Option<Value> {
         let (Call::Write(called) | Call::Cas { new: called, .. }) = *call else { return None };
         // If the call has nil, the completion supplies the value itself, and `reply` handles that.
+        // `stamped` knows only plain registers. A versioned register has its versions in its model.
         if self.model != ModelKind::Register || called == Value::NIL {
             return None;
         }
         let mut raw = raw.clone();
         if self.is_keyed {
+            // A value that is no pair is nil, which is no stamp, or malformed, which `reply`
+            // reports.
             (_, raw) = raw.split_pair().ok()?;
         }
         let returned = match (call, &raw) {
@@ -333,6 +343,7 @@ impl Interpretation {
             }
             _ => raw.into_value(builder),
         };
+        // The completion merely repeats the value of the call, or leaves it out.
         if returned == called || returned == Value::NIL {
             return None;
         }
@@ -361,7 +372,9 @@ impl Interpretation {
         let history = builder.history_mut();
         history.model = self.model;
         // Look for transactions whose reply has other accesses than their call. This must come
-        // before the conversion to registers, which would hide the difference.
+        // before the conversion to registers, which would hide the difference. The reply of a log's
+        // poll has accesses that its call lacks by design, and the other workloads have no
+        // transactions.
         let mismatch = match self.workload {
             Workload::Model => doubts::mismatched_replies(history),
             _ => None,
@@ -371,6 +384,7 @@ impl Interpretation {
         if may_convert && accesses::convert_to_registers(history) {
             self.workload = Workload::SingleAccess;
         }
+        // A history of lists may have registers too, whose reads of nil were taken for empty lists.
         if self.model == ModelKind::ListAppend {
             accesses::restore_nil_registers(history);
         }

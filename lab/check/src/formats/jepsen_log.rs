@@ -31,7 +31,8 @@ use crate::recording::Recording;
 
 const NAME: &str = "jepsen-log";
 
-/// Bytes of a line in Jepsen's log.
+/// Bytes of a line in Jepsen's log. The limit keeps an input without line ends from filling the
+/// memory. It is large because one event may hold a whole set.
 const LINE_BYTES_MAX: u64 = 64 << 20;
 
 /// The logger that writes the events.
@@ -62,6 +63,7 @@ pub(super) fn read(
             Ok(_) => {}
             Err(error) => return Err(ImportError::unreadable(NAME, Place::start_of(line), &error)),
         }
+        // The read has stopped at the limit, so the rest of the line would pass for another line.
         if bytes.len() as u64 == LINE_BYTES_MAX {
             return Err(error_at(line, 0, "lines of at most 64 MiB"));
         }
@@ -118,6 +120,7 @@ impl Cells {
         let type_end = end_of_cell(bytes, type_start);
         let event_type = EventType::by_name(&line[type_start + 1..type_end])?;
         let function_start = skip_separators(bytes, type_end);
+        // The function is a keyword too. Without one, this is a message that mentions `:ok`.
         if bytes.get(function_start) != Some(&b':') {
             return None;
         }
@@ -177,6 +180,8 @@ fn process_before(line: &str, type_start: usize) -> Option<Range<usize>> {
     let start =
         bytes[..end].iter().rposition(|byte| is_separator(*byte)).map_or(0, |last| last + 1);
     let process = &line[start..end];
+    // The first digit is enough. `add_event` refuses a damaged number such as `3x`, whose event
+    // would otherwise be lost as a log message.
     if process.starts_with(|first: char| first.is_ascii_digit()) || process == NEMESIS {
         return Some(start..end);
     }
@@ -220,7 +225,7 @@ fn add_event(
         return Ok(());
     }
     let value = match cells.event_type {
-        // An error message may stand in place of the value.
+        // An error message may stand in place of the value, and the invocation has the argument.
         EventType::Fail | EventType::Info => RawValue::Nothing,
         EventType::Invoke | EventType::Ok => {
             let parsed = parse_value(script, mapping, function, &cells.value_text(text));
@@ -254,6 +259,7 @@ fn parse_value(
     if text.is_empty() {
         return Ok(RawValue::Nothing);
     }
+    // Only the first form is the value. An error message or further cells may follow it.
     let form = parse_first(text, Notation::Edn)?;
     script.parse_value(mapping, function, &form, text)
 }
@@ -278,6 +284,7 @@ fn process_number(cell: &str) -> Option<i64> {
 /// messages have neither. So a line with just one of them is refused. A damaged type must still
 /// start with a colon, or any message that begins with a number would be refused.
 fn refuse_damaged_event(text: &str, line: u32) -> Result<(), ImportError> {
+    // Without the whole prefix, nothing shows where an event would begin, so the line is skipped.
     if !text.starts_with("INFO") {
         return Ok(());
     }

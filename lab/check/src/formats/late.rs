@@ -31,6 +31,7 @@ pub(super) fn infer_values(history: &mut History) {
             Some(Value::NIL) if may_be_late && operation.is_unknown() => {
                 valueless.entry(operation.key).or_default().push(position as u32);
             }
+            // A write that timed out may explain a read of its value, but a failed write cannot.
             Some(value) if operation.outcome != Outcome::Failed => {
                 written.insert((operation.key, value));
             }
@@ -47,6 +48,8 @@ pub(super) fn infer_values(history: &mut History) {
         if !is_first_read {
             continue;
         }
+        // If the key has no valueless write left, the orphan stays unexplained, and the checker
+        // will report its read.
         let Some(writes) = valueless.get_mut(&key) else { continue };
         let Some(&earliest) = writes.first() else { continue };
         let write = &mut history.operations[earliest as usize];
@@ -79,6 +82,8 @@ fn reads_of_orphans(
             _ => &[],
         };
         for &value in returned {
+            // The initial value needs no write. It is usually nil, which is also what a dequeue
+            // returns for an empty queue.
             let is_orphan = value != history.initial && !written.contains(&(operation.key, value));
             if is_orphan {
                 reads.push((operation.completed, operation.key, value));

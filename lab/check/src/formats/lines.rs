@@ -49,6 +49,8 @@ pub(super) fn read(
         if form.get("synod").is_some() {
             return buffer.apply_header(form).map_err(locate);
         }
+        // Watches count as operations here: they need memory too, and an input may have nothing
+        // else.
         count += 1;
         if count > OPERATIONS_MAX {
             return Err(ImportError::too_many_operations(format, piece.place));
@@ -157,6 +159,7 @@ impl<'a> LineBuffer<'a> {
 
     fn apply_header(&mut self, header: &Form<'_>) -> Result<(), Malformed> {
         fields::check(&fields::HEADER, header)?;
+        // Another version may give the fields another meaning, so it is refused.
         if let Some(version) = header.get("version")
             && version.whole_number() != Some(1)
         {
@@ -174,6 +177,7 @@ impl<'a> LineBuffer<'a> {
         }
         if let Some(clock) = header.get_some("clock") {
             match clock.name() {
+                // A new history has a shared clock already.
                 Some("shared") => {}
                 Some("per-process") => self.builder.history_mut().clock = Clock::PerProcess,
                 _ => return Err(clock.expected("\"shared\" or \"per-process\"")),
@@ -235,6 +239,8 @@ impl<'a> LineBuffer<'a> {
         let completed = completed.min(NEVER - 1);
 
         let status = parse_status(object, end)?;
+        // The ID only names the operation in messages, so an unusable one is no error. The builder
+        // then numbers the operation.
         let id = object.get_some("id").and_then(Form::unsigned_number);
         Ok(CommonFields { process, status, invoked, completed, id, line })
     }
@@ -292,6 +298,8 @@ impl<'a> LineBuffer<'a> {
         if function == Function::Ignore {
             return Ok(());
         }
+        // `get_some` would treat `null` as missing, but a write may store nil, and a read return
+        // it.
         let value = match object.get("value") {
             Some(value) => {
                 let survey = &mut self.survey;
@@ -332,6 +340,8 @@ impl<'a> LineBuffer<'a> {
         let mut unanswered_drains = Vec::new();
         for operation in self.pending.into_items() {
             let line = operation.common.line;
+            // A drain takes all elements of a queue. If it got no reply, only the whole history
+            // shows how many it may have taken, so `drains` expands it at the end.
             if operation.function == Function::Drain && operation.common.status == Status::Info {
                 unanswered_drains.push(line);
             }
@@ -352,6 +362,7 @@ impl<'a> LineBuffer<'a> {
             let expected = "a \"request\", as the other operations have";
             return Err(ImportError::new(plan.format, place, expected));
         }
+        // No other model has these requests, so a declared model does not apply.
         self.builder.history_mut().model = ModelKind::Etcd;
         Ok(self.builder.finish().into())
     }
@@ -401,7 +412,8 @@ fn convert(
     let PendingOperation { common, function, key, value, result } = pending;
     let is_ok = common.status == Status::Ok;
     // A line has only one value. For a write it is the argument, and for a read it is the result.
-    // For a transaction or a send it is both.
+    // For a transaction or a send it is both. Without success, such a value has no results, and is
+    // only the argument.
     let (argument, returned) = match function {
         Function::Txn | Function::Send if is_ok => (value.clone(), value),
         _ if function.has_no_argument() => (RawValue::Nothing, value),
@@ -424,6 +436,8 @@ fn convert(
     let outcome = match (common.status, result) {
         (Status::Fail, _) => Outcome::Failed,
         (Status::Info, _) => Outcome::Unknown,
+        // An operation has one reply. If the line has a `result`, that is the reply, and `returned`
+        // is not used.
         (Status::Ok, ResultField::Flag(flag)) => Outcome::Ok(Reply::Flag(flag)),
         (Status::Ok, ResultField::Number(number)) => Outcome::Ok(Reply::Number(number)),
         (Status::Ok, ResultField::Absent) => {

@@ -51,6 +51,8 @@ pub(super) fn parse_steps(
         let Some([name, arguments @ ..]) = step.seq() else { return Err(step.expected(EXPECTED)) };
         match (name.name(), arguments) {
             (Some("send"), [key, value]) => {
+                // A poll names its logs as the keys of a map, which are strings in JSON. `key_name`
+                // makes the log 7 of a send the same as the log "7" of a poll.
                 let key = builder.key(key_name(datum(key)));
                 steps.push(Step::Send(key, RawValue::from_form(builder, value, text)));
             }
@@ -157,6 +159,7 @@ pub(super) fn reply(
                     polled.iter().map(|&(offset, message)| log.record(builder, offset, message));
                 results.push(Access { key, kind: AccessKind::ReadList(Some(records.collect())) });
             }
+            // A poll without a result, beside other steps, has no records to check.
             Step::BarePoll => {}
         }
     }

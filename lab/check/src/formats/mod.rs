@@ -110,6 +110,7 @@ pub fn read_with(
     sink: &mut dyn FnMut(History),
 ) -> Result<(), ImportError> {
     let reader = Reader { options: options.clone(), keys, ..Reader::default() };
+    // A sink cannot return an error, so the refusal is remembered until the reading has ended.
     let mut refused_format = None;
     reader.read(input, name, &mut |recording| {
         if recording.has_model() {
@@ -177,6 +178,7 @@ impl Reader {
         let is_plain_utf8 = encoding == Encoding::Utf8 { mark: 0 };
         if !is_plain_utf8 {
             let mut whole = Cursor::new(head).chain(rest);
+            // The byte-order mark was found in the head, so it can be skipped without a read.
             whole.consume(encoding.mark_bytes());
             rest = Box::new(Decoded::new(whole, encoding));
             head = read_head(&mut rest)?;
@@ -202,6 +204,8 @@ impl Reader {
         // Some values of `Format` cover several notations, which the head tells apart.
         let is_dbcop_text = format == Format::Dbcop && dbcop_text::recognizes(&head);
         let is_plume = format == Format::Dbcop && plume::recognizes(&head);
+        // With `--format cases`, a text may be too damaged to be recognized as textbook notation.
+        // If it is not JSON, the textbook parser still gets it, and can say what is wrong.
         let is_textbook = format == Format::Cases && !textbook::is_json(&head);
         // The parsers ask for their buffer very often. `rest` is a trait object, so without a
         // buffer of our own each of those requests would be a dynamic call.
@@ -214,6 +218,7 @@ impl Reader {
             Format::Cases if is_textbook => textbook::read(input, name, &plan).map(sink),
             Format::Cases => cases::read(input, name, &plan, sink),
             Format::Robustness => {
+                // The model of these files is always etcd's store, so they take no options.
                 let mut run = Robustness::new(name);
                 run.read(input)?;
                 sink(run.finish().into());

@@ -5,7 +5,8 @@
 use super::function::Mapping;
 use crate::history::{Datum, ModelKind};
 
-/// How many operations one input may hold.
+/// How many operations one input may hold. A history is kept in memory, so a longer input is
+/// refused with an error.
 pub const OPERATIONS_MAX: usize = 50_000_000;
 
 /// A format of histories. The [table of formats](super) has an example of each.

@@ -87,6 +87,7 @@ pub(super) fn read(
             Ok(_) => {}
             Err(error) => return Err(ImportError::unreadable(NAME, place, &error)),
         }
+        // A comment may be in any encoding. An access is ASCII, so invalid bytes fail to parse.
         let text = String::from_utf8_lossy(&bytes);
         if is_blank_or_comment(text.trim()) {
             continue;
@@ -103,6 +104,7 @@ pub(super) fn read(
         } else {
             new_position
         };
+        // Positions start at 0 and grow by one, so this is the first transaction beyond the limit.
         if position == OPERATIONS_MAX {
             return Err(ImportError::too_many_operations(NAME, place));
         }
@@ -112,6 +114,7 @@ pub(super) fn read(
         let (_, transaction) = &mut transactions[position];
         transaction.accesses.push(sessions.access(verb, Datum::Int(key), Datum::Int(value)));
     }
+    // Only at the end of the input is each transaction known to be complete.
     for (session, transaction) in transactions {
         let process = sessions.process_of(session);
         sessions.add(process, transaction);

@@ -25,7 +25,8 @@ pub(super) enum RawValue {
     Pair(Value, Value),
     /// A vector or list of any other number of scalars.
     Values(Box<[Value]>),
-    /// The members of a set, in the order of the input.
+    /// The members of a set, in the order of the input. Duplicates are kept, because a read of a
+    /// set that returns a member twice is a violation.
     Set(Box<[Value]>),
     /// A vector or list with at least one member that is not a scalar.
     List(Box<[RawValue]>),
@@ -178,6 +179,7 @@ impl RawValue {
             RawValue::Set(members) => {
                 let mut texts: Vec<String> = members.iter().map(scalar).collect();
                 texts.sort_unstable();
+                // As the value of a register, `#{1 1}` is the same set as `#{1}`.
                 texts.dedup();
                 format!("#{{{}}}", texts.join(" "))
             }
@@ -206,6 +208,7 @@ impl RawValue {
 
 /// A scalar as a member of a collection. Texts get quotes, or `["1"]` would equal `[1]`.
 fn scalar_text(scalar: &Datum) -> String {
+    // Nil, booleans and integers have one spelling each, which `is_word` keeps texts from taking.
     let Datum::Text(text) = scalar else { return scalar.to_string() };
     // A collection inside a set has already been interned as its canonical text.
     let is_collection = text.starts_with(['[', '{', '#']);

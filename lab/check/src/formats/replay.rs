@@ -104,6 +104,8 @@ impl Replay {
 
     /// Adds an event of a history that has both invocations and completions.
     pub(super) fn add_event(&mut self, event: Event) -> Result<(), Expected> {
+        // The script has given every event a process, so the fallback is never used. An event may
+        // lack a time, and then simply follows the event before it.
         let process = event.process.unwrap_or(Process(0));
         let time = event.time.unwrap_or_else(|| self.builder.next_time());
         match event.event_type {
@@ -140,6 +142,7 @@ impl Replay {
             return Ok(());
         };
         if function == Function::Drain {
+            // The models have no drain, so it becomes one dequeue for each element.
             let elements = self.interpretation.drained_elements(builder, value)?;
             builder.complete_each(process, &elements, time, line);
             return Ok(());
@@ -150,6 +153,8 @@ impl Replay {
         self.has_late_values |= corrected_call.is_some();
         builder.complete(process, corrected_call, Outcome::Ok(reply), time, line);
         if let Some(stamped_value) = stamped_value {
+            // The write is found again by its completion time, which the builder may have
+            // corrected.
             self.stamps.insert(builder.last_time(), stamped_value);
         }
         Ok(())
@@ -177,7 +182,9 @@ impl Replay {
     }
 
     /// Adds a whole operation, in a history without invocations. The event's value is both the
-    /// argument and the result, and its position in the input serves as its time.
+    /// argument and the result, and its position in the input serves as its time. The special cases
+    /// of `add_event` do not apply here: drains, refusals and stamped values are handled only for a
+    /// completion that has an invocation.
     pub(super) fn add_lone_completion(
         &mut self,
         event: Event,
@@ -194,10 +201,12 @@ impl Replay {
                 Outcome::Ok(reply)
             }
             EventType::Fail => Outcome::Failed,
+            // `Invoke` cannot occur: with one invocation, the script would use `add_event`.
             EventType::Info | EventType::Invoke => Outcome::Unknown,
         };
         let id = builder.id(Some(id.unwrap_or(position as u64)));
         builder.push(Operation {
+            // As in `add_event`, the fallback is never used.
             process: process.unwrap_or(Process(0)),
             key,
             call,
@@ -219,7 +228,8 @@ impl Replay {
         // `None`: events cannot declare an initial value.
         let mut recording = self.interpretation.finish(self.builder, plan, None);
         // If no completion has supplied a missing value, the clients do not record their writes
-        // that way, and `write nil` really writes nil.
+        // that way, and `write nil` really writes nil. This step comes after `finish`, because it
+        // needs sorted operations and the initial value.
         if self.has_late_values {
             late::infer_values(&mut recording.history);
         }

@@ -33,6 +33,7 @@ pub(super) fn to_single_key_call(
         Call::Add(_) if function == Function::Generate => {
             (Some(Call::Add(returned.into_value(builder))), Reply::Flag(true))
         }
+        // In these three arms the invocation had no value, and the completion supplies it.
         Call::Write(Value::NIL) if has_value => {
             (Some(Call::Write(returned.into_value(builder))), Reply::Done)
         }
@@ -42,6 +43,8 @@ pub(super) fn to_single_key_call(
         Call::Enqueue(Value::NIL) if has_value => {
             (Some(Call::Enqueue(returned.into_value(builder))), Reply::Done)
         }
+        // Any other completion only confirms its call. Its value usually repeats the argument: for
+        // an increment it is taken for the amount, and not for the new count.
         _ => (None, Reply::Done),
     })
 }
@@ -59,7 +62,8 @@ fn to_versioned_call(
     };
     if *call == Call::Read {
         let value = value.into_value(builder);
-        // A key that was never written is at version 0.
+        // A key that was never written is at version 0. If a value comes without a version, the
+        // version stays nil, which the model does not check.
         if version_number.is_none() && value == Value::NIL {
             version = builder.value(Datum::Int(0));
         }
@@ -69,12 +73,14 @@ fn to_versioned_call(
         Call::Write(Value::NIL) if !value.is_nil() => Some(Call::Write(value.into_value(builder))),
         _ => None,
     };
+    // Without a recorded version, the reply says only that the call succeeded.
     (corrected_call, version_number.map_or(Reply::Done, Reply::Number))
 }
 
 fn to_read(builder: &mut Builder, model: ModelKind, returned: RawValue) -> Result<Reply, Expected> {
     Ok(match model {
         ModelKind::Set => {
+            // Nil counts as the empty set, so it is checked, unlike the nil of a bank below.
             Reply::Values(returned.into_members(builder).ok_or("the members of a set")?)
         }
         // A store may return nil for a counter that was never changed.
@@ -95,6 +101,7 @@ fn to_read(builder: &mut Builder, model: ModelKind, returned: RawValue) -> Resul
     })
 }
 
+/// The count at which a counter starts: 0, unless another number was declared.
 fn initial_count(builder: &mut Builder) -> i64 {
     let history = builder.history_mut();
     match history.value(history.initial) {

@@ -193,6 +193,7 @@ impl Robustness {
     fn outcome(&mut self, request: &Request, output: &Form<'_>) -> Outcome {
         let error = text(output, "Error");
         let client_error = text(output, "ClientError");
+        // The files have errors only as texts, so etcd's messages are searched for in both fields.
         let errors = format!("{error} {client_error}");
         let body = if errors.contains("has been compacted") {
             ReplyBody::Compacted
@@ -215,6 +216,8 @@ impl Robustness {
         match (request, output.get_some("Range"), output.get_some("Txn")) {
             (Request::Range(_), Some(response), _) => ReplyBody::Range(self.range_reply(response)),
             (Request::Txn(txn), _, Some(response)) => self.txn_reply(txn, response),
+            // The other requests return nothing but a revision. A range or a transaction gets here
+            // if its result was not recorded, which must not count as an empty result.
             _ => ReplyBody::Nothing,
         }
     }
@@ -244,6 +247,7 @@ impl Robustness {
         KeyValue {
             key,
             value: self.value(object),
+            // The tests record neither the revision that created a key, nor its lease.
             create: UNRECORDED,
             modified: int(object, "ModRevision", UNRECORDED),
             version: int(object, "Version", UNRECORDED),
@@ -262,6 +266,7 @@ impl Robustness {
             RangeEnd::Single
         };
         let mut responses = Vec::new();
+        // A watch that received nothing may have no list.
         for response in list(object, "Responses") {
             responses.push(self.watch_response(response)?);
         }
@@ -316,6 +321,7 @@ impl Robustness {
                 return RangeEnd::Until(self.builder.key(Datum::text(end)));
             }
         }
+        // The prefix is empty, or has only greatest characters, so no key comes after its range.
         RangeEnd::Open
     }
 
@@ -328,6 +334,7 @@ impl Robustness {
     fn value(&mut self, object: &Form<'_>) -> Value {
         let Some(value) = object.get("Value") else { return self.builder.value(Datum::text("")) };
         let datum = match value.get("Hash").and_then(Form::int) {
+            // A hash of 0 is Go's zero value, and means that the value was not hashed.
             None | Some(0) => Datum::text(text(value, "Value")),
             Some(hash) => Datum::text(format!("#{hash}")),
         };
@@ -335,6 +342,7 @@ impl Robustness {
     }
 }
 
+/// Whether a request can change the store, so that an error leaves its effect in doubt.
 fn may_write(request: &Request) -> bool {
     changes(request) != Changes::Never
 }
@@ -349,6 +357,8 @@ fn required_int(object: &Form<'_>, name: &str) -> Result<i64, Malformed> {
     field.whole_number().ok_or_else(|| field.expected(format!("a whole number as \"{name}\"")))
 }
 
+/// An optional number. Here and in the three functions below, a field of the wrong type counts as
+/// missing. That includes `null`, which Go may write for an empty list.
 fn int(object: &Form<'_>, name: &str, default: i64) -> i64 {
     object.get(name).and_then(Form::whole_number).unwrap_or(default)
 }

@@ -101,6 +101,8 @@ impl Script {
         self.survey.has_key_field |= event.key.is_some();
         let stage = match event.event_type {
             EventType::Invoke => Some(Stage::Invocation),
+            // Without an invocation, even a failed operation has its function and its argument only
+            // in this event.
             _ if !self.has_invocations => Some(Stage::CompletionOnly),
             EventType::Ok => Some(Stage::Completion),
             // These have no value, and their invocation has been noted.
@@ -146,6 +148,7 @@ impl Script {
 
     /// Builds a history whose pairs may or may not contain keys, unless that changes a verdict.
     fn replay_both_ways(mut self, plan: &ReadPlan<'_>) -> Result<Recording, ImportError> {
+        // No single event is at fault, so the error names the line of the first one.
         let first_line = self.events.first().map_or(1, |event| event.line);
         let ambiguous =
             ImportError::new(plan.format, Place::start_of(first_line), EXPECTED_KEYS_OPTION);
@@ -157,9 +160,11 @@ impl Script {
         match (unkeyed, keyed) {
             (Ok(unkeyed), Ok(keyed)) => {
                 let verdicts_agree = verdicts(&unkeyed.history) == verdicts(&keyed.history);
+                // If the verdicts agree, either history would do.
                 if verdicts_agree { Ok(keyed) } else { Err(ambiguous) }
             }
-            // An interpretation that does not fit some event is not the intended one.
+            // An interpretation that does not fit some event is not the intended one. If neither
+            // fits, the error of the unkeyed interpretation is reported.
             (unkeyed, Err(_)) => unkeyed,
             (Err(_), keyed) => keyed,
         }

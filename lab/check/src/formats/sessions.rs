@@ -78,6 +78,8 @@ impl Sessions {
     pub(super) fn add(&mut self, process: Process, transaction: Transaction) {
         let accesses: Box<[Access]> = transaction.accesses.into();
         self.all_are_single &= accesses.len() == 1;
+        // The input has one list of accesses, with the results of its reads. So that list serves as
+        // both the call and the reply.
         let outcome = if transaction.is_committed {
             Outcome::Ok(Reply::Txn(accesses.clone()))
         } else {
@@ -105,6 +107,8 @@ impl Sessions {
         let history = self.builder.history_mut();
         history.initial = initial;
         let mut workload = Workload::Model;
+        // Any other choice of model only prevents the conversion: the operations stay transactions
+        // on registers, because these formats can express nothing else.
         let allows_registers = options.model.is_none_or(|model| model == ModelKind::Register);
         if self.all_are_single && allows_registers {
             for operation in &mut history.operations {
@@ -122,6 +126,7 @@ impl Sessions {
 
 /// Replaces a transaction of one access with a plain read or write.
 fn convert_to_register_operation(operation: &mut Operation) {
+    // The caller has checked that every transaction has exactly one access.
     let Some(access) = accesses::single_access(&operation.call) else { return };
     operation.key = access.key;
     let (call, reply) = match access.kind {
@@ -131,6 +136,7 @@ fn convert_to_register_operation(operation: &mut Operation) {
         _ => (Call::Read, Reply::Done),
     };
     operation.call = call;
+    // An aborted transaction stays failed, and gets no reply.
     if operation.is_ok() {
         operation.outcome = Outcome::Ok(reply);
     }

@@ -12,7 +12,8 @@ use super::encoding::NOT_UTF8;
 use super::error::{ImportError, Place};
 use super::form::{Malformed, Notation};
 
-/// Bytes of one top-level JSON or EDN value.
+/// Bytes of one top-level JSON or EDN value. Without a limit, one missing bracket would load the
+/// rest of the input into memory.
 pub const FORM_BYTES_MAX: usize = 256 << 20;
 
 /// Cuts a stream into the texts of its top-level values.
@@ -41,6 +42,7 @@ pub struct Piece<'a> {
 impl Piece<'_> {
     /// Converts an error at an offset in this piece to one with a line and column of the input.
     pub(super) fn error(&self, format: &'static str, malformed: Malformed) -> ImportError {
+        // An offset lies inside the piece or at its end. The `min` only guards against a panic.
         let offset = self.text.len().min(malformed.at as usize);
         let place = self.place.after(&self.text.as_bytes()[..offset]);
         ImportError::new(format, place, malformed.expected)
@@ -70,7 +72,9 @@ impl<R: BufRead> Splitter<R> {
                 b' ' | b'\t' | b'\r' | b'\n' | b'\x0c' | b',' => self.consume(byte),
                 // The bytes of a byte-order mark.
                 0xef | 0xbb | 0xbf if !self.has_started => self.consume(byte),
-                // The bytes of a no-break space, which editors and web pages put for a space.
+                // The bytes of a no-break space, which editors and web pages put for a space. As
+                // with the mark, each byte is skipped by itself, since only one byte is peeked at a
+                // time.
                 0xc2 | 0xa0 => self.consume(byte),
                 b';' if is_edn => self.skip_line()?,
                 // Comments that people put into JSON, after `//` or `#`, and the fences of
@@ -83,7 +87,9 @@ impl<R: BufRead> Splitter<R> {
                     self.enclosing_bracket = None;
                     self.consume(byte);
                 }
-                // In EDN a tag may precede the map, as in `#jepsen.history.Op{..}`.
+                // In EDN a tag may precede the map, as in `#jepsen.history.Op{..}`. A further
+                // sequence is a piece too, such as one session of dbcop. The parser or the importer
+                // refuses a piece that does not belong.
                 b'{' | b'#' | b'[' | b'(' => {
                     self.has_started = true;
                     return self.read_piece().map(Some);
@@ -237,6 +243,8 @@ impl Scanner {
         match (self.context, byte) {
             (Context::Data, b'{' | b'[' | b'(') => self.depth += 1,
             (Context::Data, b'}' | b']' | b')') => {
+                // A piece that starts with a tag can meet a closing bracket first, as in `#tag]`.
+                // It ends there, and the parser reports the mistake.
                 self.depth = self.depth.saturating_sub(1);
                 self.is_done = self.depth == 0;
             }

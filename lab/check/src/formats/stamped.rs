@@ -93,14 +93,18 @@ fn match_timed_out_writes(
     let can_compare_all = orphans.len().saturating_mul(timed_out.len()) <= COMPARISONS;
     let mut sources = BTreeSet::new();
     for write in timed_out {
+        // A read that timed out is the source of nothing.
         let Some(plain) = write.value_written() else { continue };
-        // Assume that this write may be a source, without comparing it. See `COMPARISONS`.
+        // Assume that this write may be a source, without comparing it. See `COMPARISONS`. The
+        // orphans then get no plain values, so `remove_stamps` leaves their reads as they are.
         if !can_compare_all {
             sources.insert(write.invoked);
             continue;
         }
         for &(key, stamped) in &orphans {
             if key == write.key && contains(history, stamped, plain) {
+                // Several writes may fit one orphan. It can have only one plain value, so the first
+                // is kept, but each of the writes counts as a possible source.
                 plain_values.entry((key, stamped)).or_insert(plain);
                 sources.insert(write.invoked);
             }
@@ -124,6 +128,7 @@ fn contains(history: &History, stamped: Value, plain: Value) -> bool {
 /// that was read first to the write that was invoked first, and needs sorted operations for that.
 fn stamp_writes(history: &mut History, stamps: &Stamps, sources: &BTreeSet<Time>) {
     for operation in &mut history.operations {
+        // The caller has ruled out compare-and-sets, so only writes store a value.
         let Call::Write(value) = &mut operation.call else { continue };
         if let Some(stamped) = stamps.get(&operation.completed) {
             *value = *stamped;
@@ -143,6 +148,7 @@ fn remove_stamps(history: &mut History, plain_values: &PlainValues) {
             (Call::Cas { expected, .. }, _) => expected,
             _ => continue,
         };
+        // A value without an entry is plain already, or no write explains it. It stays as it is.
         if let Some(plain) = plain_values.get(&(operation.key, *value)) {
             *value = *plain;
         }

@@ -129,19 +129,24 @@ struct Shapes {
 
 impl Shapes {
     fn note(&mut self, history: &History, stage: Stage, function: Function, value: View<'_>) {
+        // What reads return tells a counter from a set or a bank. An invocation has no result yet.
         if stage != Stage::Invocation && function == Function::Read {
             match value.value_type(history) {
                 ValueType::Number => self.reads_numbers = true,
                 ValueType::List | ValueType::Set => self.reads_collections = true,
                 ValueType::Map => self.reads_maps = true,
+                // No rule of `infer_model` depends on these.
                 ValueType::Nil | ValueType::Text => {}
             }
         }
+        // Versions and lists of accesses occur only under the functions of a register. The value of
+        // another function, such as an `add`, must not rule them out.
         let is_on_register =
             matches!(function, Function::Read | Function::Write | Function::Cas | Function::Delete);
         if !is_on_register {
             return;
         }
+        // What is ruled out stays so. This guard and the next only save the work of looking again.
         if !self.rules_out_versions {
             self.note_version(history, stage, value);
         }
@@ -239,6 +244,7 @@ impl Survey {
         }
         let value = View::Raw(raw);
         self.whole_values.note(history, stage, function, value);
+        // In both cases the history is known not to be keyed, so the pairs need no further look.
         if !self.rules_out_keys && !self.has_key_field {
             self.note_as_keyed(history, stage, function, value);
         }
@@ -253,6 +259,7 @@ impl Survey {
         pair: View<'_>,
     ) {
         let (key, value) = match pair.split_pair() {
+            // Nil names no object. `[nil 5]` is how a versioned register is invoked.
             Some((key, value)) if key != Value::NIL => (key, value),
             // A completion need not repeat the key of its invocation.
             _ if stage == Stage::Completion && pair.is_nil() => return,
@@ -327,9 +334,7 @@ impl Survey {
             self.has_txn_appends || (self.has_txn_list_reads && !self.has_txn_writes);
         let is_read_only = !has_any(&[Write, Cas, Delete]);
 
-        if self.has(Etcd) {
-            ModelKind::Etcd
-        } else if self.has(Transfer) {
+        if self.has(Transfer) {
             ModelKind::Bank
         } else if has_txn_lists {
             ModelKind::ListAppend
@@ -337,7 +342,8 @@ impl Survey {
             ModelKind::TxnRegister
         } else if self.has(TakeMin) || (self.has(Insert) && has_any(&[Dequeue, Pop, Drain])) {
             // A priority queue's history may call its removals `pop` or `dequeue`, so this rule
-            // must come before the rules for stacks and queues.
+            // must come before the rules for stacks and queues. A history that inserts but never
+            // removes is not recognized, and needs `--model`.
             ModelKind::PriorityQueue
         } else if has_any(&[Push, Pop]) {
             ModelKind::Stack
@@ -350,11 +356,12 @@ impl Survey {
         } else if has_any(&[Remove, Generate]) {
             ModelKind::Set
         } else if self.has(Add) {
-            // Jepsen has `add` for both counters and sets. The reads tell them apart.
+            // Jepsen has `add` for both counters and sets. The reads tell them apart. If they
+            // return neither numbers nor collections, or both, the history is taken for a set.
             let is_counter = shapes.reads_numbers && !shapes.reads_collections;
             if is_counter { ModelKind::Counter } else { ModelKind::Set }
         } else if self.has(Append) {
-            // An `append` extends either a list or a text.
+            // An `append` extends either a list or a text. Only a read of a list shows which.
             if shapes.reads_collections { ModelKind::ListAppend } else { ModelKind::KeyValue }
         } else if shapes.is_versioned() {
             ModelKind::Versioned
