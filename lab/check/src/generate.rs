@@ -197,6 +197,7 @@ pub fn tiny(random: &mut Random) -> History {
         let completed = invoked + 1 + random.below(6) as i64;
         busy_until[planned.process] = completed;
 
+        // This is the value that a read returns, or that a compare-and-set expects and finds.
         let seen = if random.percent(fault_percent) {
             any_value(&plan, planned, random)
         } else {
@@ -213,6 +214,8 @@ pub fn tiny(random: &mut Random) -> History {
         script = script.at(invoked, completed);
 
         if let Some(value) = planned.write {
+            // The second kind of fault: the write is acknowledged, but the register keeps its
+            // value.
             let is_lost = random.percent(fault_percent / 2);
             if !is_lost {
                 registers[planned.key] = value;
@@ -225,6 +228,8 @@ pub fn tiny(random: &mut Random) -> History {
 /// The result of a faulty read: the initial value, or any value that another operation writes to
 /// the key, earlier or later.
 fn any_value(plan: &[Planned], reader: &Planned, random: &mut Random) -> i64 {
+    // The reader may be a compare-and-set, which must not find the value that it writes itself.
+    // Values are unique, so comparing them excludes only the reader's own write.
     let mut values: Vec<i64> = plan
         .iter()
         .filter(|other| other.key == reader.key && other.write != reader.write)

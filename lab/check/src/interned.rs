@@ -94,6 +94,8 @@ impl Table {
         if let Some(id) = self.find(&datum) {
             return id;
         }
+        // Clones of a table share its data. This copies the data first if a clone exists, so that
+        // the clone does not change.
         let inner = Arc::make_mut(&mut self.inner);
         let id = u32::try_from(inner.data.len())
             .expect("fewer than 2^32 distinct data: inputs are bounded below that");

@@ -224,6 +224,7 @@ pub fn assessment_line(assessment: &Assessment<'_>) -> String {
     let Assessment { recording, report, isolation, guarantees } = assessment;
     let history = &recording.history;
     let mut report = report_object(history, report);
+    // The recording knows workloads that the history does not show, such as a log.
     report.read_as = recording.read_as();
     // A log is stored as transactions, but isolation levels do not apply to it.
     if !recording.has_model() {
@@ -237,6 +238,8 @@ pub fn assessment_line(assessment: &Assessment<'_>) -> String {
         report.levels.push(guarantee_object(history, finding));
         guarantee_verdicts.insert(finding.guarantee.name(), Truth::of(&finding.verdict));
     }
+    // Unlike `Truth::of_level`, this looks at the findings of both the report and the assessment.
+    // It also gives "unknown" if the history shows too little to confirm a level.
     let holds = |level| Truth::new(assessment.decided(Requirement::Level(level)));
     to_line(&AssessmentObject {
         report,
@@ -344,6 +347,7 @@ fn verdict_object<'a>(
     match verdict {
         Verdict::Holds(_) => {}
         Verdict::Violated(evidence) => {
+            // The name of a guarantee is no level's name, so it gives `None`.
             object.evidence = Some(evidence_object(history, Level::by_name(name), evidence));
         }
         Verdict::Unknown(why) => {

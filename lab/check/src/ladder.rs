@@ -108,6 +108,8 @@ pub(crate) fn of_one_verdict(
     model: &'static str,
     linearizable: Finding,
 ) -> Report {
+    // The finding is not passed to `record`, which would mark the weaker levels as implied. They
+    // are not defined for a log or an echo service.
     let ladder =
         Ladder { levels: &Level::ALL, budget: &Budget::default(), findings: vec![linearizable] };
     Report { model, ..report_of(history, ladder.finish()) }
@@ -145,11 +147,13 @@ fn of_transactions(history: &History, budget: &Budget<'_>) -> Report {
     // order within each process. That also proves the weaker levels of single operations, such as
     // monotonic reads, so a user may require those too.
     let proves_total_order = |finding: &Finding| {
+        // Levels compare from strong to weak, so these are linearizable and sequential.
         finding.level <= Level::Sequential && finding.verdict.decided() == Some(true)
     };
     if ladder.findings.iter().any(proves_total_order) {
         ladder.fill_in_implied(&Level::ALL);
     }
+    // The loop has left a finding on every level of transactions, so `finish` would add none.
     let mut report = report_of(history, ladder.into_sorted());
     if is_bank {
         report.warnings.extend(overdraft_warning(history));
@@ -306,6 +310,7 @@ impl<'a, 'b> Ladder<'a, 'b> {
     fn sequential(&self, history: &History, registers: Option<&Registers>) -> (Verdict, String) {
         let Some(registers) = registers else { return sequential::check(history, self.budget) };
         let all = all_positions(history);
+        // This gives `None` for versioned registers too, because their calls are not those of etcd.
         if let Some(verdict) = revisions::check(history, &all, Binds::Session, self.budget) {
             return (verdict, "revision-order".into());
         }
@@ -385,6 +390,7 @@ fn key_reports(
             operations_left -= positions.len();
             judge_one_key(&mut ladder, history, positions);
         }
+        // Unlike the report on the history, a key's report omits the levels that were not judged.
         let findings = ladder.into_sorted();
         reports.push(KeyReport { key, operations: positions.len(), findings });
     }

@@ -28,7 +28,7 @@ use crate::history::{
 };
 use crate::recording::Recording;
 
-/// Bytes of a history in textbook notation, which is read as a whole.
+/// The most bytes that a history in this notation may have. It is read into memory as a whole.
 const TEXTBOOK_BYTES_MAX: u64 = 16 << 20;
 
 /// The notation is looked for in this many lines, apart from comments. That allows for a title,
@@ -81,6 +81,7 @@ pub(super) fn is_json(head: &[u8]) -> bool {
     let text = text_of(head);
     let mut content = text.lines().map(str::trim_start).filter(|line| !line.is_empty());
     let Some(first) = content.clone().next() else { return true };
+    // If there are only comments, the first one is tested, so the input is not JSON.
     content.find(|line| !is_comment(line)).unwrap_or(first).starts_with(['{', '['])
 }
 
@@ -120,6 +121,7 @@ pub(super) fn read(
     }
 
     let assumed = assumed_initial(&parser.entries);
+    // An initial value in the options overrides a declaration in the text.
     let declared = match &plan.options.initial {
         Some(initial) => Some(initial.clone()),
         None => declared_initial(&parser, &assumed)?,
@@ -201,6 +203,8 @@ fn mixed_indexes(entries: &[Entry<'_>]) -> Option<Warning> {
 fn add_operations(builder: &mut Builder, entries: Vec<Entry<'_>>) -> Result<(), ImportError> {
     let all_times = entries.iter().filter_map(|entry| entry.times);
     let starts: BTreeSet<Time> = all_times.map(|(start, _)| start).collect();
+    // Without times, the text shows only the order within each process, not which of two lines came
+    // first.
     builder.history_mut().clock = if starts.is_empty() { Clock::PerProcess } else { Clock::Shared };
     let has_keys = entries.iter().any(|entry| entry.operation.key.is_some());
     let mut last_end_by_process = BTreeMap::new();
@@ -208,7 +212,8 @@ fn add_operations(builder: &mut Builder, entries: Vec<Entry<'_>>) -> Result<(), 
         let (invoked, completed) = interval(&entry, id, &starts)?;
         let Entry { at, process, operation, .. } = entry;
         let process = builder.process(Datum::text(process));
-        // A process runs one operation at a time, so an overlap is a mistake in the times.
+        // A process runs one operation at a time, so an overlap is a mistake in the times. Equal
+        // times overlap too, but `interval` has already separated `[0,1]` from `[1,2]`.
         let previous_end = last_end_by_process.insert(process.0, completed);
         if previous_end.is_some_and(|end| end >= invoked) {
             return Err(at.expected("a start after the previous operation of this process"));
@@ -225,6 +230,7 @@ fn add_operations(builder: &mut Builder, entries: Vec<Entry<'_>>) -> Result<(), 
         let value = builder.value(operation.value);
         let (call, reply) = match operation.function {
             Function::Read => (Call::Read, Reply::Value(value)),
+            // The parser keeps only reads and writes.
             _ => (Call::Write(value), Reply::Done),
         };
         let outcome = Outcome::Ok(reply);

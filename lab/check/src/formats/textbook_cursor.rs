@@ -16,7 +16,8 @@ pub(super) const NAME: &str = "textbook";
 /// The characters of filler.
 const FILLER: &str = "-—_=>→~,、;.…|+*`$•]";
 
-/// The words of filler: "then" in English and Chinese, and the arrows of LaTeX.
+/// The words of filler: "then" in English and Chinese, and the arrows of LaTeX. A final space keeps
+/// a word from matching the beginning of a longer one.
 const FILLER_WORDS: [&str; 4] = ["then ", "然后", "\\rightarrow", "\\to "];
 
 /// The marks between the start and the end of an operation. The first match is taken, so a longer
@@ -78,6 +79,7 @@ impl<'a> Cursor<'a> {
     pub(super) fn eat_arrow(&mut self) -> bool {
         let head = self.rest.trim_start_matches(['-', '—', '=', '~']);
         let has_shaft = head.len() < self.rest.len();
+        // A `>` is an arrow only after a shaft, as in `->` and `=>`, while `→` has its own.
         let is_arrow = head.starts_with('→') || (has_shaft && head.starts_with('>'));
         if !is_arrow {
             return false;
@@ -90,7 +92,8 @@ impl<'a> Cursor<'a> {
     pub(super) fn skip_filler(&mut self) -> &'a str {
         let start = self.rest;
         while let Some(letter) = self.rest.chars().next() {
-            // A bracket may also draw an operation's interval on a time line.
+            // A bracket may also draw an operation's interval on a time line, as in `[--w(x,1)--]`.
+            // Before a digit it opens the times instead, which must not be skipped.
             let is_drawn_bracket = letter == '[' && !self.is_at_times();
             if FILLER.contains(letter) || is_drawn_bracket {
                 self.advance(letter.len_utf8());
@@ -107,8 +110,8 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads a name or a number. A dash, a point or a slash belongs to it only before a letter or a
-    /// digit, so `client-1` is one name, but `P1-->` ends before its time line. A Chinese keyboard
-    /// gives `——` for an underscore.
+    /// digit, so `client-1` and `-5` are read whole, but `P1-->` ends before its time line. A
+    /// Chinese keyboard gives `——` for an underscore.
     pub(super) fn name(&mut self) -> Option<String> {
         let is_letter = |letter: char| is_value_letter(letter) || letter == '_';
         let mut unread = self.rest;
@@ -129,6 +132,7 @@ impl<'a> Cursor<'a> {
             quote @ ('"' | '\'') => quote,
             _ => return Some(datum_of(&self.name()?)),
         };
+        // Each of the two quotes takes one byte. Quoted text stays text, even `"1"` and `"nil"`.
         let length = self.rest[1..].find(closing_quote)?;
         let with_quotes = self.advance(length + 2);
         Some(Datum::text(&with_quotes[1..=length]))
@@ -179,6 +183,7 @@ impl<'a> Cursor<'a> {
         let start = self.time()?;
         let mut end = start;
         let mut ahead = *self;
+        // A separator without a time after it is left unread, because it is filler, as in `@5--`.
         if ahead.eat(&TIME_SEPARATORS)
             && let Some(time) = ahead.time()
         {

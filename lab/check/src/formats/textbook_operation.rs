@@ -100,6 +100,7 @@ fn with_brackets(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<ReadOrWrite
         return with_one_argument(line, function, index, first);
     }
     if !line.eat_arrow() {
+        // The separator is optional, because a space may take its place, as in `w(x 1)`.
         line.eat(&[",", "、", ";", ":=", "==", "=", ":", "←", "<-"]);
     }
     let value = line.datum()?;
@@ -145,6 +146,7 @@ fn as_method(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<ReadOrWrite> {
     let name = line.name()?;
     let (key, verb) = name.rsplit_once('.')?;
     let function = function_named(verb, mapping)?;
+    // A name may begin with a point, so `.write(1)` gets here without a key.
     if key.is_empty() || !line.eat(&["("]) {
         return None;
     }
@@ -216,7 +218,7 @@ fn as_assignment(line: &mut Cursor<'_>, _: &Mapping) -> Option<ReadOrWrite> {
 }
 
 /// The value after an operation's key: `a`, `= a` or `-> a`. If there is none, the cursor does not
-/// move.
+/// move. After an arrow or `returns`, the word is the operation's *reply*.
 fn result(line: &mut Cursor<'_>, function: Function) -> Option<Datum> {
     let mut ahead = *line;
     let is_reply = ahead.eat_arrow() || ahead.eat(&["returns ", "returned ", "返回"]);
@@ -245,6 +247,7 @@ fn verb_and_index(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<(Function,
         *line = ahead;
         return Some((function, None));
     }
+    // Otherwise the verb is the leading letters, and what follows them is its index.
     let letters = leading(line.rest, char::is_alphabetic);
     // After a space comes no index, but a key or the next operation.
     if line.rest[letters.len()..].starts_with(char::is_whitespace) {
@@ -255,6 +258,7 @@ fn verb_and_index(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<(Function,
         // The letters may be a verb of one letter and an index of one letter, as in `Wx`.
         let (verb, index) = letters.split_at(letters.chars().next()?.len_utf8());
         let function = function_named(verb, mapping)?;
+        // With more letters it is an ordinary word, such as the `Wait` of `Wait(5)`.
         if index.len() != 1 {
             return None;
         }

@@ -147,6 +147,8 @@ impl<'a> Parser<'a> {
             (None, Some(index)) => format!("P{index}"),
             (None, None) => return Err(at.expected(EXPECTED_PROCESS)),
         };
+        // An operation that the user has chosen to skip is still read to its end, so that its reply
+        // and its times are not taken for the next part of the line.
         if operation.function != Function::Ignore {
             self.entries.push(Entry { at, process, operation, times });
         }
@@ -191,6 +193,7 @@ impl<'a> Parser<'a> {
     fn label_without_colon(&self, line: &mut Cursor<'a>) -> Option<String> {
         let mut ahead = *line;
         let name = ahead.name()?;
+        // A usual name is one capital or `p`, with or without a number: `A`, `P1`, `p2`.
         let number = name.strip_prefix(|letter: char| letter.is_ascii_uppercase() || letter == 'p');
         let is_usual_name =
             number.is_some_and(|number| number.bytes().all(|byte| byte.is_ascii_digit()));
@@ -198,6 +201,7 @@ impl<'a> Parser<'a> {
         if !is_usual_name && !is_cell {
             return None;
         }
+        // The operation is only probed here. The caller reads it as the next part of the line.
         let after_name = ahead;
         ahead.skip_filler();
         ReadOrWrite::parse(&mut ahead, self.mapping)?;
@@ -213,6 +217,8 @@ impl<'a> Parser<'a> {
         if !INITIAL_WORDS.contains(&keyword.as_str()) {
             return Ok(false);
         }
+        // The keyword may have a second word, as in `initial value: 0`. An equals sign or a comma
+        // may stand for the colon, as in `initially, x = 0`.
         ahead.eat(&["values", "value", "state"]);
         let has_colon = ahead.eat(&[":", "=", ","]);
         let at_values = ahead;
@@ -259,6 +265,8 @@ fn initial_values(line: &mut Cursor<'_>) -> Option<(Vec<Datum>, Datum)> {
         if *first_value != datum {
             return None;
         }
+        // A semicolon or a full stop ends the declaration, so that operations can follow it in the
+        // same line. After a comma comes another key.
         if line.is_at_end() || line.rest.starts_with([';', '.']) {
             return Some((keys, datum));
         }

@@ -37,6 +37,7 @@ impl TimeScale {
         if self.places.is_some() || time.whole_number().is_some() {
             return None;
         }
+        // A time that is no number sets no scale. `ticks` reports it as an error.
         let decimal = Decimal::parse(time)?;
         // The scale is set only once, so leave room for later times that are twice as large.
         let fits =
@@ -82,6 +83,7 @@ impl Decimal {
     /// Parses `1.5`, `2e-05` or EDN's `1.5M`, with or without quotes.
     fn parse(form: &Form<'_>) -> Option<Decimal> {
         let text = match &form.kind {
+            // EDN marks exact decimals with `M`, and big integers with `N`.
             Kind::Other(text) => text.trim_end_matches(['M', 'N']),
             Kind::Text(text) => text.trim(),
             _ => return None,
@@ -102,6 +104,8 @@ impl Decimal {
     /// The number times `10^places`, rounded down. `None` if that does not fit into a [`Time`].
     fn ticks(&self, places: u32) -> Option<Time> {
         let shift = self.exponent + i64::from(places);
+        // A larger power would overflow, and would give the same result: a product with 10^38 is
+        // already too large for a time, and a division by it drops 38 digits.
         let power = 10i128.pow(shift.unsigned_abs().min(LARGEST_EXPONENT) as u32);
         let ticks = if shift < 0 {
             self.digits.div_euclid(power)

@@ -56,6 +56,8 @@ pub(super) fn parse(
 fn transfer(builder: &mut Builder, map: &Form<'_>) -> Result<Transfer, Malformed> {
     let field = |name| map.get(name).ok_or_else(|| map.expected("{from, to, amount} for transfer"));
     let amount = field("amount")?.int().ok_or_else(|| map.expected("a whole number as amount"))?;
+    // A read in JSON can name the account 7 only as the string "7". `key_name` makes both spellings
+    // the same key.
     let from = key_name(datum(field("from")?));
     let to = key_name(datum(field("to")?));
     Ok(Transfer { from: builder.key(from), to: builder.key(to), amount })

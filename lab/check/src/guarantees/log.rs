@@ -67,6 +67,8 @@ impl Log {
     /// an unpolled message alone gives an unknown verdict. It is a violation only if a consumer's
     /// last poll, after all sends, found nothing more for that key.
     pub(crate) fn delivered(&self, history: &History) -> Verdict {
+        // An offset has two messages. `check` reports that violation, and here it leaves open which
+        // of the messages were polled.
         let Ok(index) = self.index(history) else {
             return unknown(Limit::Unsupported, "the offsets are ambiguous");
         };
@@ -76,6 +78,7 @@ impl Log {
         }
         let final_polls = index.final_empty_polls();
         for &send in &unpolled {
+            // No consumer has read this key to its end, so the message may still arrive.
             let Some(&poll) = final_polls.get(&send.key) else { continue };
             let reason = format!(
                 "{}, which no poll returned, and the final poll of {} found no more messages for \
@@ -93,9 +96,12 @@ impl Log {
     /// Whether the log is linearizable, given the finding on its invariants.
     pub(crate) fn linearizable(&self, history: &History, invariants: &GuaranteeFinding) -> Finding {
         let mut finding = invariants.as_finding(Level::Linearizable);
+        // A linearizable log has all the invariants, so it is only judged further if they hold.
         if finding.verdict.decided() != Some(true) {
             return finding;
         }
+        // Transactions are tested last. They keep a log from passing, but a violation on one key
+        // counts with or without them.
         if history.clock == Clock::PerProcess {
             finding.verdict = unknown(Limit::NoSharedClock, "the history records no real time");
         } else if let Err(evidence) = self.index(history).and_then(|index| index.check_real_time())

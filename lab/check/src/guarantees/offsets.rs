@@ -80,7 +80,8 @@ impl<'a> OffsetIndex<'a> {
         let new = Slot { source: seen, earliest: seen, first_poll: None };
         let slot = self.slots[seen.key.0 as usize].entry(seen.offset).or_insert(new);
         let known = slot.source;
-        // Two sends are two messages, even if their content is equal.
+        // Two sends are two messages, even if their content is equal. The first observation of an
+        // offset is compared with itself here, and must not count as a second send.
         let is_second_send = seen.is_send && known.is_send && seen.operation != known.operation;
         if known.message != seen.message || is_second_send {
             return Err(self.violation(known, ", and ", seen, "two messages have the same offset"));
@@ -207,6 +208,7 @@ impl<'a> OffsetIndex<'a> {
 
     /// Compares two consecutive sends of one process to a key, or two messages that it polled.
     fn check_follows(&self, previous: Observation, seen: Observation) -> Result<(), Evidence> {
+        // An equal offset is a violation too: the process got the same offset twice.
         if seen.offset <= previous.offset {
             return Err(self.violation(
                 previous,
@@ -319,7 +321,8 @@ impl<'a> OffsetIndex<'a> {
     }
 
     /// The send that filled a slot. If none was acknowledged, the earliest possible one is assumed,
-    /// because a later one could cause a false violation.
+    /// because a later one could cause a false violation. `None` means that the message was never
+    /// sent, which `check_messages_were_sent` reports.
     fn send_of(&self, slot: &Slot) -> Option<u32> {
         if slot.source.is_send {
             return Some(slot.source.operation);
@@ -380,7 +383,8 @@ fn assignments_by_process(assignments: &[Assignment]) -> Map<Process, Vec<&Assig
     by_process
 }
 
-/// For each process, its operations that may have taken effect but have no recorded result.
+/// For each process, its operations that may have taken effect but have no recorded result. A call
+/// lists only its sends, so any of these may have had a poll that moved the consumer.
 fn unrecorded_by_process(history: &History) -> Map<Process, Vec<u32>> {
     let mut unrecorded: Map<Process, Vec<u32>> = Map::default();
     for (position, operation) in (0u32..).zip(&history.operations) {

@@ -4,9 +4,9 @@
 //! A history has no calls of their own for these. Generating an ID is stored as adding it to a set.
 //! An echo request is stored as a write, whose reply is the value that came back.
 //!
-//! Evidence is marked as `sufficient` if its operations alone show the violation. A missing echo is
-//! not marked: a history in which no operation succeeded gets an unknown verdict, because nothing
-//! was tested.
+//! Evidence is marked as `sufficient` if a history of only its operations would be a violation too.
+//! A missing echo is not marked. Its evidence is one request that did not succeed, and a history of
+//! only that request gets an unknown verdict, because nothing in it was tested.
 
 use std::time::Duration;
 
@@ -56,6 +56,8 @@ pub(super) fn echo(history: &History) -> Verdict {
 /// An echo service has no state, so it is linearizable if each reply is right. Unlike [`echo`],
 /// linearizability allows a request to fail or to time out.
 pub(crate) fn echo_linearizable(history: &History) -> Finding {
+    // A service that never answers has no wrong reply, but must not pass. For `echo` and
+    // `unique_ids`, `GuaranteeFinding::of` applies this rule.
     let verdict = if let Some(unknown) = without_success(history) {
         unknown
     } else if let Some(evidence) = wrong_echo(history) {

@@ -41,6 +41,8 @@ pub const OPERATIONS_SHOWN_MAX: usize = 250_000;
 /// assert!(!page.contains("http"), "nothing is loaded from anywhere");
 /// ```
 pub fn page(history: &History, report: &Report) -> String {
+    // The first of these centres the window, so a long history is shown around the violation of the
+    // strongest level.
     let cited: Vec<u32> =
         evidences(report).flat_map(|evidence| evidence.operations.iter().copied()).collect();
     let shown = ShownOperations::new(history.operations.len(), &cited);
@@ -157,7 +159,8 @@ fn evidences(report: &Report) -> impl Iterator<Item = &Evidence> {
 }
 
 /// The text in a bar: "x=1" for a read and "x:=1" for a write, or "read 1" and "wrote 1" if there
-/// is only one object. The page shortens a text that does not fit.
+/// is only one object, which has no name. An operation without such a short form gets the phrase
+/// that reports use for it. The page shortens a text that does not fit.
 fn label(history: &History, operation: &Operation) -> String {
     let value = |value: &Value| words::quoted(history.value(*value));
     match (words::named(history, operation.key), &operation.call, operation.reply()) {

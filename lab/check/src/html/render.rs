@@ -76,6 +76,7 @@ impl ShownOperations {
     pub(crate) fn new(total: usize, cited: &[u32]) -> ShownOperations {
         let window_length = total.min(OPERATIONS_SHOWN_MAX);
         let centre = cited.first().map_or(0, |&position| position as usize);
+        // Near either end of the history the window is shifted, so that it keeps its length.
         let start = centre.saturating_sub(window_length / 2).min(total - window_length);
         let window = start as u32..(start + window_length) as u32;
         let mut positions: Vec<u32> = window.chain(cited.iter().copied()).collect();
@@ -129,6 +130,8 @@ fn fill_template(title: &str, data: &str) -> String {
     let mut parts = template.split("{{");
     html.extend(parts.next());
     for part in parts {
+        // The template is compiled in, and has only these four placeholders, all of them closed. So
+        // neither of the empty fallbacks is used.
         let (name, rest) = part.split_once("}}").unwrap_or(("", part));
         html.push_str(match name {
             "title" => title,
@@ -195,7 +198,8 @@ fn kind_with_flags(bar: &Bar) -> u8 {
     kind
 }
 
-/// The time from invocation to completion; -1 if the operation never completed.
+/// The time from invocation to completion; -1 if the operation never completed. The difference
+/// saturates, because the times of an input may span the whole range of `Time`.
 fn duration(bar: &Bar) -> Time {
     if bar.completed == NEVER { -1 } else { bar.completed.saturating_sub(bar.invoked) }
 }

@@ -111,6 +111,7 @@ impl<'a> Grouping<'a> {
 
     /// The put with which the text of a get begins; `None` if the text grew from the initial one.
     fn leading_put(&self, get: Get<'_>) -> Result<Option<u32>, Unplaced> {
+        // No piece is empty, so only the initial text can be.
         if get.text.is_empty() {
             return Ok(None);
         }
@@ -119,12 +120,14 @@ impl<'a> Grouping<'a> {
         };
         let first = &self.pieces[first];
         match first.puts[..] {
+            // The first piece was only ever appended, so no put came before it.
             [] => Ok(None),
             // The piece may also have been appended to the initial text, which is another block.
             [_] if self.can_precede_all_puts(&first.appends) => {
                 Err(Unplaced::Declined("a text was put and appended at about the same time"))
             }
             [put] => Ok(Some(put)),
+            // The text does not show which of the puts began the block.
             _ => Err(Unplaced::Declined("a text was put twice")),
         }
     }
@@ -137,6 +140,7 @@ impl<'a> Grouping<'a> {
         }
         let operations = &self.history.operations;
         let puts = self.pieces.iter().flat_map(|piece| &piece.puts);
+        // The earliest completion of any put. An append that was invoked later follows that put.
         let first_put = puts.map(|&put| operations[put as usize].completed).min().unwrap_or(NEVER);
         appends.iter().any(|&append| operations[append as usize].invoked <= first_put)
     }
@@ -155,11 +159,14 @@ impl<'a> Grouping<'a> {
             };
             let piece = &self.pieces[piece_index];
             rest = &rest[piece.text.len()..];
+            // A block that has a put begins with the put's piece, so that writer is known already.
             let is_the_put = block.occurrences.is_empty() && block.put.is_some();
             if is_the_put {
                 block.occurrences.push(Occurrence { writer: block.put, seen: NEVER });
                 continue;
             }
+            // Every other occurrence must have been appended. A piece has at least one writer, so
+            // without an append it has a put to cite.
             if piece.appends.is_empty() {
                 let put = piece.puts.first().copied().unwrap_or(get.operation);
                 let reason = "a put is shown after other texts, which it should have replaced";
@@ -170,6 +177,8 @@ impl<'a> Grouping<'a> {
             block.occurrences.push(Occurrence { writer: None, seen: NEVER });
         }
         block.longest = get;
+        // Only the last occurrence is updated, and `find_writers` passes the time on to the earlier
+        // ones. A get of the empty text shows no occurrence.
         if let Some(last) = block.occurrences.last_mut() {
             last.seen = last.seen.min(self.history.operations[get.operation as usize].completed);
         }
@@ -199,6 +208,7 @@ impl<'a> Grouping<'a> {
             for &piece in &pending {
                 assigned += self.assign_certain_writers(piece)?;
             }
+            // A round without progress would repeat for ever: real time leaves a choice.
             if assigned == 0 {
                 let why = "one text was appended twice at about the same time";
                 return Err(Unplaced::Declined(why));
@@ -230,6 +240,7 @@ impl<'a> Grouping<'a> {
         let operations = &self.history.operations;
         let block = &self.blocks[id.block as usize];
         let earlier = &block.occurrences[..id.index as usize];
+        // A writer that is not known yet sets no bound. It may do so in a later round.
         let earlier_writers = earlier.iter().filter_map(|occurrence| occurrence.writer);
         let invocations = earlier_writers.map(|writer| operations[writer as usize].invoked);
         let not_before = invocations.max().unwrap_or(Time::MIN);

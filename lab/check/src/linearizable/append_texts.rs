@@ -50,9 +50,11 @@ pub(super) fn collect<'a>(history: &'a History, part: &[u32]) -> Result<Texts<'a
                 Some(text) => gets.push(Get { text, operation: i }),
                 None => return Err(Unplaced::Declined("not all values are texts")),
             },
+            // A get without a known result shows nothing and changes nothing.
             (Call::Read, _) => {}
+            // A write of unknown outcome counts too, because a get may show its text.
             (Call::Write(value) | Call::Append(value), _) => match text_of(history, *value) {
-                // An empty piece would leave no trace in a reply.
+                // An empty piece would leave no trace in a reply, so its place could not be found.
                 Some(text) if !text.is_empty() => writes.push((text, i)),
                 _ => return Err(Unplaced::Declined("not all values are texts, or one is empty")),
             },

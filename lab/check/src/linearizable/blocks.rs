@@ -127,6 +127,8 @@ impl Zone {
                 zone.last_invoked = member.operation;
             }
         }
+        // The initial value is there before any operation, as if its write had completed at the
+        // beginning of time. That puts its block before all others.
         if block[0].block == 0 {
             zone.first_completion = Time::MIN;
         }
@@ -148,6 +150,7 @@ impl Zone {
         self.first_completion < other.last_invocation
     }
 
+    /// The conflict with a zone that sorts later. Block 0 sorts first, so `other` is never it.
     fn conflict_with(&self, other: &Zone) -> Conflict {
         let is_initial = self.first_completion == Time::MIN;
         let first = if is_initial { None } else { Some(self.first_completed) };

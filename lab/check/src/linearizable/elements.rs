@@ -25,11 +25,13 @@ pub(super) fn judge(history: &History, part: &[u32], budget: &Budget<'_>) -> Opt
     for &i in part {
         let operation = &history.operations[i as usize];
         match (&operation.call, &operation.outcome) {
+            // These change nothing and show nothing.
             (_, Outcome::Failed) | (Call::Read, Outcome::Unknown) => {}
             (Call::Add(value) | Call::Remove(value), _) => {
                 by_element.entry(*value).or_default().push(i);
             }
-            // A read whose result was not recorded fits anywhere, but the order must include it.
+            // A read whose result was not recorded belongs to no element, and fits anywhere. It
+            // goes straight into the merged order.
             (Call::Read, Outcome::Ok(Reply::Done)) => merger.add(history, &[i]),
             _ => return None,
         }
@@ -64,6 +66,7 @@ fn new_twice(history: &History, operations: &[u32]) -> Option<Evidence> {
     let mut new_adds = operations.iter().copied().filter(|&i| operation(i).outcome == was_new);
     let first = new_adds.next()?;
     let second = new_adds.next()?;
+    // Without removes, all operations of the element are adds, so this always matches.
     let Call::Add(value) = operation(first).call else { return None };
     let reason = format!(
         "{} was new twice, to {} and to {}",

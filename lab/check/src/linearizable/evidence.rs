@@ -33,7 +33,8 @@ pub(super) fn of_contradiction(history: &History, part: &[u32], found: Impossibl
     }
     if history.model == ModelKind::Register {
         // Without its write, any read would look impossible. The write may be a compare-and-set,
-        // which has seen a value itself, so repeat.
+        // which has seen a value itself, so repeat, until the evidence is too long to be searched.
+        // This is for registers only, where a read returns exactly the value that one write wrote.
         while operations.len() <= SHOWN_ALONE_MAX {
             let before = operations.len();
             add_writers(history, part, &mut operations);

@@ -6,7 +6,9 @@
 //! backtracks over the candidates. So each candidate that is ruled out here saves a whole branch.
 //!
 //! Later replies and watch events may show what changed in a gap. For example, a read returns key
-//! "a" with value 1, last modified at revision 5. Only a put of 1 to "a" can then fill gap 5.
+//! "a" with value 1, last modified at revision 5. Only a put of 1 to "a" can then fill gap 5. All
+//! calls here are requests to etcd, because `Ranking::of` declines any other history. So the
+//! fallbacks for other calls are never used.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -93,7 +95,8 @@ impl<'a> Clues<'a> {
             candidates.extend(store.expirable().into_iter().map(Candidate::Expiry));
         }
         // Start with the candidates that explain a seen deletion. Otherwise the replay might try
-        // all orders of the leases that expire together.
+        // all orders of the leases that expire together. The key must be in the store, or its lease
+        // is not known. The sort puts `false` first, hence the negation.
         if let Some(deletion) = seen.iter().find(|change| change.value.is_none())
             && let Slot::Present(Entry { lease, .. }) = store.slot(names, deletion.key)
         {
@@ -125,6 +128,7 @@ impl<'a> Clues<'a> {
                 && !used.contains(&grant)
                 && self.is_early_enough(grant, session_revision, store.revision + 1, deadline)
             {
+                // One grant is enough for a lease. Any equal grants stay unused for later gaps.
                 leases.retain(|&lease| lease != id);
                 grants.push(grant);
             }
@@ -193,7 +197,8 @@ fn session_revisions(history: &History, ranking: &Ranking) -> Vec<i64> {
     revisions
 }
 
-/// Collects the changes that replies and watch events show.
+/// Collects the changes that reads and watch events show. A change that is missing here only leaves
+/// more candidates to try.
 fn seen_changes(history: &History) -> SeenChanges {
     let mut seen = SeenChanges::default();
     for operation in &history.operations {

@@ -50,6 +50,7 @@ pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplac
     let mut previous_read = None;
     for read in &reads {
         let new_elements = mark_shown(&mut elements, read, generation + 1)?;
+        // Reads with the same members share a generation, so they may have any order.
         if new_elements > 0 {
             generation += 1;
         }
@@ -89,13 +90,16 @@ fn collect<'a>(history: &'a History, part: &[u32]) -> Result<(Elements, Vec<Read
             (Call::Read, Outcome::Ok(Reply::Values(members))) => {
                 reads.push(Read { operation: i, members });
             }
+            // A read without a known result shows nothing and changes nothing, so it gets no place.
             (Call::Read, _) => {}
-            // Such a reply is a read too, which this algorithm would not check.
+            // A reply that says whether the element was new also reads the set, and this algorithm
+            // would not check it.
             (Call::Add(_), Outcome::Ok(Reply::Flag(_))) => {
                 return Err(Unplaced::Declined("adds say whether the element was new"));
             }
             (Call::Add(value), _) => {
                 let element = Element { add: i, generation: None, last_read: None };
+                // A read would not show which of two adds put the element there.
                 if elements.insert(*value, element).is_some() {
                     return Err(Unplaced::Declined("an element was added twice"));
                 }

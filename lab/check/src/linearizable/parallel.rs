@@ -148,6 +148,8 @@ impl<const W: usize> Pool<'_, W> {
         let mut reported = Usage::default();
         while let Some(Job { mut stack, order }) = self.take_job() {
             searcher.order = order;
+            // The job comes from another thread, so its frames may have numbers of states that this
+            // thread does not know yet.
             searcher.transitions.catch_up();
             while !stack.is_empty() {
                 if self.has_ended.load(Ordering::Relaxed) {
@@ -253,6 +255,7 @@ struct PanicGuard<'a, const W: usize>(&'a Pool<'a, W>);
 impl<const W: usize> Drop for PanicGuard<'_, W> {
     fn drop(&mut self) {
         if std::thread::panicking() {
+            // No caller sees this limit, because `run_threads` passes the panic on.
             self.0.end(End::Exhausted(Limit::Cancelled));
         }
     }
@@ -261,6 +264,7 @@ impl<const W: usize> Drop for PanicGuard<'_, W> {
 /// Moves every second frame that has branches left from `stack` into a new job. Frames near the
 /// root lead to the most work, so alternating divides it more evenly than a cut in the middle.
 fn split<const W: usize>(stack: &mut Vec<Frame<W>>, order: &[u32], plan: &Plan) -> Option<Job<W>> {
+    // A frame without branches holds no work, so it must not count as a share of the work.
     stack.retain(|frame| frame.has_branches_left(plan));
     // This thread must keep a frame for itself.
     if stack.len() < 2 {
@@ -276,7 +280,8 @@ fn split<const W: usize>(stack: &mut Vec<Frame<W>>, order: &[u32], plan: &Plan) 
         }
     }
     *stack = kept;
-    // The order of each frame is a prefix of the order of the frames above it.
+    // The order of each frame is a prefix of the order of the frames above it. So the order of the
+    // top frame serves the whole job.
     let order_len = given.last().map_or(0, |frame| frame.order_len as usize);
     Some(Job { stack: given, order: order[..order_len].to_vec() })
 }

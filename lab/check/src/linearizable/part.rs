@@ -43,6 +43,7 @@ pub fn check_part(history: &History, part: &[u32], budget: &Budget<'_>) -> (Verd
     };
     let mut verdict = search_part(history, part, budget);
     // The search knows only where it got stuck. A known pattern, such as a stale read, says more.
+    // For the shortcuts of registers, texts and sets, `evidence` looks for those patterns.
     if let Verdict::Violated(evidence) = &mut verdict
         && let Some(described) = sentence::describe(history, &evidence.operations, part)
     {

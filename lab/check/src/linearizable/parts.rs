@@ -40,10 +40,12 @@ pub(super) fn check(history: &History, budget: &Budget<'_>) -> Vec<PartVerdict> 
     let useful_threads = used_keys.min(history.operations.len() / OPERATIONS_PER_THREAD_MIN);
     let threads = budget.threads.min(useful_threads).max(1);
     if threads == 1 {
+        // The keys are checked in turn, each with the whole budget, so one round is enough.
         let verdicts = check_each(history, &parts, 1, budget);
         return verdicts.into_iter().map(|(_, verdict)| verdict).collect();
     }
 
+    // The first round stops a search at the step at which it would ask for more threads.
     let share = Budget {
         memory_max: budget.memory_max / threads,
         steps_max: budget.steps_max.min(STEPS_ALONE_MAX),
@@ -107,6 +109,7 @@ fn check_each(
 pub(super) fn witness(history: &History, parts: &[PartVerdict]) -> Witness {
     let mut orders: Vec<&[u32]> = Vec::new();
     for part in parts {
+        // The caller has seen that every part holds, so none is skipped.
         let Verdict::Holds(witness) = &part.verdict else { continue };
         // Some algorithms build no order. An order without their operations would be wrong.
         if witness.order.is_empty() && part.operations > 0 {
@@ -114,6 +117,7 @@ pub(super) fn witness(history: &History, parts: &[PartVerdict]) -> Witness {
         }
         orders.push(&witness.order);
     }
+    // A single order needs no merge, which saves a sort.
     if let [only] = orders[..] {
         return Witness { order: only.to_vec() };
     }

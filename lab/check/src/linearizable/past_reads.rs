@@ -20,7 +20,8 @@ pub(super) struct PastRead<'a> {
 }
 
 impl PastRead<'_> {
-    /// Returns `None` if the operation is no such read.
+    /// Returns `None` if the operation is no such read. In a request, revision 0 stands for the
+    /// current revision.
     pub(super) fn of(operation: &Operation) -> Option<PastRead<'_>> {
         if let Call::Etcd(request) = &operation.call
             && let Request::Range(range) = &**request
@@ -63,6 +64,7 @@ impl ChangeLog {
         let key = match &**request {
             Request::Put(put) => put.key,
             Request::Delete(range) if range.end == RangeEnd::Single => range.key,
+            // A transaction, a deletion of a range or a revocation may have changed any key.
             _ => return self.record_all(names, store),
         };
         self.records.push(Record { key, revision: store.revision, slot: store.slot(names, key) });
@@ -78,11 +80,13 @@ impl ChangeLog {
     /// Compares the reply of a read with what its key held at the revision that it names.
     pub(super) fn check(&self, read: &PastRead<'_>) -> Result<(), Mismatch> {
         let Range { key, end, revision, .. } = *read.range;
+        // The log has only keys that were recorded, so it need not have all keys of a range.
         if end != RangeEnd::Single {
             return Ok(());
         }
         let mut newest_first = self.records.iter().rev();
         let record = newest_first.find(|record| record.key == key && record.revision <= revision);
+        // Without a record, the key still had its contents from before the history.
         let Some(Record { slot, revision: changed, .. }) = record else { return Ok(()) };
         match (slot, read.reply.pairs.first()) {
             (Slot::Present(entry), Some(pair)) => agrees(entry, pair),

@@ -112,6 +112,7 @@ impl Plan {
             classes,
             unknown_classes: Vec::new(),
             slots: 0,
+            // One extra item lets the last stage look at the stage after it.
             next_read: vec![NO_STAGE; completions.len() + 1],
             changes: Vec::new(),
             completions,
@@ -127,6 +128,7 @@ impl Plan {
     fn prepare_look_ahead(&mut self) {
         let Columns { reads_only, has_reply, .. } = &self.entries;
         for (stage, &entry) in self.completions.iter().enumerate().rev() {
+            // Only a read with a reply can become impossible.
             let is_read = reads_only[entry as usize] && has_reply[entry as usize];
             self.next_read[stage] = if is_read { stage as u32 } else { self.next_read[stage + 1] };
         }
@@ -135,7 +137,9 @@ impl Plan {
     }
 
     /// Goes through the history in order of time. It gives each entry a slot from its invocation to
-    /// its completion, and records which entries are open at each stage.
+    /// its completion, and records which entries are open at each stage. An entry that is invoked
+    /// after the last completion gets no slot: its outcome is unknown, and no reply can depend on
+    /// it.
     fn assign_slots(&mut self) {
         let entries = &mut self.entries;
         let mut free_slots: Vec<u16> = Vec::new();
@@ -201,6 +205,7 @@ impl Plan {
     /// The result if no order gets beyond the stage `furthest`, which the order `longest` reaches.
     pub(super) fn refuted(&self, furthest: u32, longest: Vec<u32>) -> Search {
         let mut open = self.open_at(furthest).to_vec();
+        // The result lists the entries in order of invocation, not of completion.
         open.sort_unstable();
         Search::None { stuck: self.completions[furthest as usize], open, longest }
     }

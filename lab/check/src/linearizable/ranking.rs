@@ -55,7 +55,8 @@ pub(super) struct Ranking {
 }
 
 impl Ranking {
-    /// Ranks the operations `part`. Returns `None` if one of them needs a revision and has none.
+    /// Ranks the operations `part`. Returns `None` if one of them is no request to etcd, or if it
+    /// needs a revision and has none.
     pub(super) fn of(history: &History, part: &[u32]) -> Option<Ranking> {
         let mut ranked = Vec::with_capacity(part.len());
         let mut unknown = Vec::new();
@@ -65,6 +66,8 @@ impl Ranking {
             let Call::Etcd(request) = &operation.call else { return None };
             match &operation.outcome {
                 Outcome::Failed => {}
+                // A read of unknown outcome has no reply to check, and can have created no
+                // revision.
                 Outcome::Unknown if changes(request) == Changes::Never => {}
                 Outcome::Unknown => unknown.push(i),
                 // An error about a lease, or about a compacted or future revision, carries no
@@ -76,6 +79,7 @@ impl Ranking {
                     let role = role_of(request, reply);
                     ranked.push(Ranked { revision: reply.revision, role, operation: i });
                 }
+                // Such a read names its own revision, so it can be checked without the current one.
                 Outcome::Ok(AnyReply::Etcd(_)) if reads_the_past(request) => {
                     unranked_past_reads.push(i);
                 }
@@ -196,9 +200,12 @@ pub(super) fn role_of(request: &Request, reply: &Reply) -> Role {
             Some(false) => role_of_branch(&txn.otherwise, replies),
             // Without comparisons, etcd always runs `then`.
             None if txn.compares.is_empty() => role_of_branch(&txn.then, replies),
+            // The branch was not recorded, but both branches only read.
             None if changes(request) == Changes::Never => Role::Observer,
             None => Role::PossibleCreator,
         },
+        // The reply to a revocation never says whether the lease had keys. For the other two, the
+        // recording lacks the count or the branch.
         (Request::Delete(_) | Request::Txn(_) | Request::LeaseRevoke { .. }, _) => {
             Role::PossibleCreator
         }
@@ -215,6 +222,7 @@ fn role_of_branch(branch: &[TxnOp], replies: &[TxnReply]) -> Role {
                 return Role::Creator;
             }
             (TxnOp::Range(_), _) | (TxnOp::Delete(_), Some(TxnReply::Deleted(0))) => {}
+            // The count was not recorded. A later step may still show a certain change.
             (TxnOp::Delete(_), _) => role = Role::PossibleCreator,
         }
     }

@@ -173,12 +173,14 @@ impl<'a> Replay<'a> {
         if first.role == Role::Creator {
             self.grant_again(store, first.operation, group.deadline);
         }
-        // A member that has filled the last gap must not be replayed again.
+        // A member that has filled the last gap must not be replayed again. A member can fill only
+        // the group's own revision, which is the last gap, so it is the last in the order.
         let replayed = self.order.last().copied();
         for member in group.members {
             if Some(member.operation) == replayed {
                 continue;
             }
+            // Creators are ranked first, so a creator in any other place is a second one.
             if member.role == Role::Creator && member.operation != first.operation {
                 return Err(two_creators(first.operation, member.operation, group.revision));
             }
@@ -202,6 +204,7 @@ impl<'a> Replay<'a> {
         let mut members: Vec<u32> = possible.map(|member| member.operation).collect();
         members.retain(|&member| self.may_be_first(member, group));
         let mut members = members.into_iter();
+        // If no member can create the revision, only the other candidates remain.
         let Some((creator, created)) =
             members.find_map(|i| Some((i, self.after(store, Candidate::Answered(i), group)?)))
         else {
@@ -295,6 +298,7 @@ impl<'a> Replay<'a> {
     /// of no further use.
     fn apply(&mut self, store: &mut Store, operation: u32) -> Result<(), Mismatch> {
         let operation = &self.history.operations[operation as usize];
+        // `Ranking::of` has declined any history with other calls.
         let Call::Etcd(request) = &operation.call else { return Ok(()) };
         let reply = match operation.reply() {
             Some(Reply::Etcd(reply)) => Some(&**reply),
@@ -311,7 +315,8 @@ impl<'a> Replay<'a> {
         self.apply(store, i).map_err(|mismatch| self.wrong_reply(i, mismatch))?;
         if self.has_past_reads {
             let operation = &self.history.operations[i as usize];
-            // The store itself can check a read only at its current revision.
+            // `apply` has checked a read of the current revision. The store keeps no earlier
+            // contents, so a read of an earlier revision is compared with the change log.
             if let Some(read) = PastRead::of(operation)
                 && read.range.revision < store.revision
             {
@@ -382,7 +387,7 @@ impl<'a> Replay<'a> {
                 self.grant_again(store, i, self.groups[group].deadline);
                 self.replay_answered(store, i).is_ok()
             }
-            // Only leases that have keys are candidates.
+            // Only leases that have keys are candidates, so an expiry always creates a revision.
             Candidate::Expiry(lease) => {
                 store.revoke(lease);
                 if self.has_past_reads {

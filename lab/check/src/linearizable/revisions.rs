@@ -9,8 +9,9 @@
 //! A *gap* is a revision that no answered operation created. It belongs to an operation of unknown
 //! outcome, or to a lease that expired. The replay tries the candidates, and backtracks.
 //!
-//! etcd allows a *serializable* read to return stale data. It is checked like any other read here,
-//! so a stale result is a violation. A read of a past revision is compared with the store's
+//! etcd allows a *serializable* read to return stale data. But the verdict says whether the history
+//! is linearizable, not whether etcd kept its promise. So such a read is checked like any other,
+//! and a stale result is a violation. A read of a past revision is compared with the store's
 //! contents at that revision.
 //!
 //! The algorithm is our own. Without gaps it takes near n log n; the backtracking is exponential at
@@ -26,8 +27,9 @@ use crate::history::{Call, History, Outcome, Reply};
 use crate::model::store::{Changes, Origin, changes};
 use crate::verdict::Verdict;
 
-/// Checks the operations at the positions `part` against the order of their revisions and the order
-/// that `binds` names. Returns `None` if replies carry no revisions, so that the search must
+/// Checks the operations at the positions `part` against the order of their revisions, and against
+/// the order that `binds` names: real time for linearizability, or each process's own order for
+/// sequential consistency. Returns `None` if replies carry no revisions, so that the search must
 /// decide.
 pub fn check(
     history: &History,
@@ -36,10 +38,13 @@ pub fn check(
     budget: &Budget<'_>,
 ) -> Option<Verdict> {
     let ranking = Ranking::of(history, part)?;
-    // This does not depend on how the gaps are filled, so no backtracking could repair it.
+    // An inversion is two operations that the revisions put in one order, and `binds` in the other.
+    // It does not depend on how the gaps are filled, so no backtracking could repair it.
     if let Some(evidence) = ranking.find_inversion(history, binds) {
         return Some(Verdict::Violated(evidence));
     }
+    // The *origin* is the state of the store when the history began. It must be inferred from the
+    // replies, and they may allow two.
     let replay = |origin| Replay::new(history, &ranking, binds, origin).run(budget);
     let origin = origin(history);
     let verdict = replay(origin);
@@ -105,6 +110,10 @@ pub fn origin(history: &History) -> Origin {
         }
     }
     // A fresh store is at revision 1, and each operation of unknown outcome may have added one.
+    // Expiries need no count of their own. If the history granted a lease that expired before
+    // `lowest`, the grant has an unknown outcome, or its reply would have lowered `lowest`. That
+    // grant is counted, although it creates no revision itself. `lowest` is still `i64::MAX` if no
+    // reply has a revision, and then nothing suggests earlier contents.
     let can_be_fresh = lowest == i64::MAX || lowest <= 1 + unknown_changes;
     if can_be_fresh { Origin::Fresh } else { Origin::Unknown(lowest) }
 }

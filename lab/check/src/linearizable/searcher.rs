@@ -165,6 +165,7 @@ impl<'a, const W: usize> Searcher<'a, W> {
         // Undo what the previous branch has placed.
         self.order.truncate(order_len as usize);
         let Some(mut next) = self.take_branch(&at, branch as usize) else {
+            // The branch is either forbidden, or past the last one. Only the latter ends the frame.
             if branch as usize >= self.plan.branches(at.stage) {
                 stack.pop();
             }
@@ -187,6 +188,8 @@ impl<'a, const W: usize> Searcher<'a, W> {
     /// `None` if there is no such branch, or if the model or a rule forbids it.
     fn take_branch(&mut self, at: &Configuration<W>, branch: usize) -> Option<Configuration<W>> {
         let open = self.plan.open_at(at.stage);
+        // The first branches are the open entries. Each further branch is a class of entries of
+        // unknown outcome.
         let is_unknown = branch >= open.len();
         let entry =
             if is_unknown { self.next_unknown(at, branch - open.len())? } else { open[branch] };
@@ -251,6 +254,7 @@ impl<'a, const W: usize> Searcher<'a, W> {
                 at.pass_completion(slot);
                 continue;
             }
+            // The completing entry may be among these reads, so the loop tests it again.
             let placed_any = self.place_reads(at);
             if !placed_any {
                 break;
@@ -275,6 +279,7 @@ impl<'a, const W: usize> Searcher<'a, W> {
                 continue;
             }
             self.steps += 1;
+            // A read leaves the state as it is if its reply agrees, and gives `NO_STATE` if not.
             if self.state_after(at.state, entry) == at.state {
                 at.place(slot);
                 // The read may have seen the effect of the previous entry. Rule 3 must then not

@@ -57,6 +57,8 @@ impl Elements {
             match (&operation.call, &operation.outcome) {
                 // The result of this read was not recorded.
                 (Call::Read, Outcome::Ok(Reply::Done)) => elements.no_ops.push(i),
+                // A failed operation had no effect. Removes are paired below, and `set_reads`
+                // collects the other reads.
                 (_, Outcome::Failed) | (Call::Read | Call::Remove(_), _) => {}
                 // Such an add changed nothing, and is a read of one element. The later steps handle
                 // only reads of all members.
@@ -121,6 +123,7 @@ impl Elements {
         let add = &history.operations[lifetime.add as usize];
         lifetime.remove = Some(i);
         lifetime.is_remove_confirmed = is_confirmed;
+        // The remove certainly followed the add if it found the element, or if real time says so.
         lifetime.may_outlive_remove = !is_confirmed && !add.precedes(remove);
         Ok(())
     }

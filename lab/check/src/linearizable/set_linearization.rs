@@ -85,12 +85,15 @@ impl Places<'_> {
             }
             return;
         }
-        // The earliest time at which the remove can follow the add.
+        // The earliest time at which the remove can follow the add. Without a remove, it is a time
+        // that sets no bound below.
         let remove_time = match lifetime.remove {
             Some(remove) => operations[remove as usize].invoked.max(add.invoked),
             None => Time::MAX,
         };
         let (add_gap, remove_gap) = match lifetime.shown {
+            // The add goes just before the first read that shows the element, and the remove just
+            // after the last.
             Some(shown) => (shown.first as usize, shown.last as usize + 1),
             None => {
                 // No read may see the element, so both operations share a gap. The add waits until
@@ -101,7 +104,8 @@ impl Places<'_> {
         };
         self.push(lifetime.add, 2 * add_gap, add.invoked);
         let Some(remove) = lifetime.remove else { return };
-        // A remove of unknown outcome is needed only if a later read lacks the element.
+        // An answered remove took effect, so the order must have it. A remove of unknown outcome is
+        // needed only if a later read lacks the element.
         let has_later_read = remove_gap < self.moments.len();
         if has_later_read || operations[remove as usize].is_ok() {
             self.push(remove, 2 * remove_gap, remove_time);

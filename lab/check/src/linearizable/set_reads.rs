@@ -60,6 +60,7 @@ fn may_come_first(
     one: &Operation,
     other: &Operation,
 ) -> Option<bool> {
+    // Equal lists are recognized first, which saves building the two sets.
     if members(one) == members(other) {
         return Some(true);
     }
@@ -95,12 +96,14 @@ fn why_absent(
     value: Value,
     read: &Operation,
 ) -> Option<Absence> {
+    // An element that was never added orders nothing. `sets` reports the read that shows it.
     let lifetime = elements.lifetimes.get(&value)?;
     let can_be_removed =
         lifetime.remove.is_some_and(|remove| !read.precedes(&history.operations[remove as usize]));
     if !can_be_removed {
         return Some(Absence::NotYetAdded);
     }
+    // The add was complete before the read began, so only the remove can explain the absence.
     if history.operations[lifetime.add as usize].precedes(read) {
         return Some(Absence::AlreadyRemoved);
     }

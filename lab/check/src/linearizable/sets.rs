@@ -35,6 +35,7 @@ pub(super) fn judge(history: &History, part: &[u32]) -> Checked {
         Err(checked) => return checked,
     };
     let ReadOrder { reads, is_guess } = set_reads::order(history, part, &elements);
+    // These conflicts do not depend on the order of the reads, so they count even after a guess.
     if let Err(conflict) = mark_shown(history, &reads, &mut elements) {
         return Checked::Impossible(Impossible::among(conflict));
     }
@@ -166,6 +167,8 @@ impl<'a> Schedule<'a> {
         if has_vanished {
             let lacks_it =
                 |&read: &u32| !members(&self.history.operations[read as usize]).contains(&value);
+            // The count proves that one of these reads lacks the element, so the fallback is
+            // unused.
             let without = reads[first..last].iter().copied().find(lacks_it).unwrap_or(reads[first]);
             return Err(vec![lifetime.add, reads[first], without, reads[last]]);
         }
@@ -196,10 +199,13 @@ impl<'a> Schedule<'a> {
     /// The earliest moment of each read.
     fn moments(&self) -> Result<Vec<Time>, Conflict> {
         let stays = self.hidden.iter().map(|hidden| hidden.stay);
+        // If an add and its remove overlap, both can take effect at one moment, and the element
+        // keeps no read away. The *cover* is the union of all other stays.
         let cover = Cover::of(stays.filter(|stay| stay.start < stay.end).collect());
         let mut moments = Vec::with_capacity(self.reads.len());
         // Moments never decrease, so a bound on one read also holds for all later reads. The
-        // evidence needs the read on which the bound was first imposed.
+        // evidence needs the read on which the bound was first imposed. Both start as placeholders,
+        // which the bound of the first read replaces.
         let mut earliest = Bound { time: Time::MIN, operation: 0 };
         let mut bounded_read = 0;
         for (index, &read) in self.reads.iter().enumerate() {
@@ -241,6 +247,7 @@ impl<'a> Schedule<'a> {
             conflict.extend(hidden.lifetime.operations());
             return conflict;
         }
+        // Otherwise several elements cover that time together. Cite all whose stay overlaps it.
         for Hidden { lifetime, stay } in &self.hidden {
             if stay.start < latest.time && stay.end > earliest.time {
                 conflict.extend(lifetime.operations());
