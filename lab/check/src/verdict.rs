@@ -169,7 +169,8 @@ impl Level {
         }
     }
 
-    /// Like [`Level::title`], but with the usual names for transactions if the model has them.
+    /// Like [`Level::title`], but with the usual names for transactions if the model has them. Only
+    /// the three levels that also apply to single operations have a second name.
     pub fn title_in(self, model: ModelKind) -> &'static str {
         match self {
             _ if !is_transactional(model) => self.title(),
@@ -191,6 +192,8 @@ impl Level {
             Linearizable => true,
             // Only real time bounds when a write arrives, so no other level implies eventual.
             Sequential => weaker != Linearizable && weaker != Eventual,
+            // The one order of a process respects causality, and so also the order of each writer,
+            // which is what PRAM requires.
             CausalMemory => Causal.implies(weaker) || Pram.implies(weaker),
             // Unlike CC, it has one order for concurrent writes, so no read can go back in it.
             CausalConvergence => weaker == MonotonicReads || Causal.implies(weaker),
@@ -204,10 +207,13 @@ impl Level {
             SnapshotIsolation | RepeatableRead => matches!(weaker, ReadAtomic | ReadCommitted),
             ReadAtomic => weaker == ReadCommitted,
             // It does not imply monotonic reads: each read may order concurrent writes differently.
+            // Read atomic and read committed follow from its meaning for transactions.
             Causal => matches!(
                 weaker,
                 ReadYourWrites | MonotonicWrites | WritesFollowReads | ReadAtomic | ReadCommitted
             ),
+            // It does not imply writes follow reads: it keeps the order of each writer, but no
+            // order between the writes of different processes.
             Pram => matches!(weaker, ReadYourWrites | MonotonicReads | MonotonicWrites),
             ReadCommitted | ReadYourWrites | MonotonicReads | MonotonicWrites
             | WritesFollowReads | Eventual => false,
@@ -407,6 +413,8 @@ impl Report {
         {
             return Some(holds);
         }
+        // The level is unknown or not listed. It holds if a level that implies it holds, and is
+        // violated if a level that it implies is violated.
         for other in &self.findings {
             match other.verdict {
                 Verdict::Holds(_) if other.level.implies(level) => return Some(true),

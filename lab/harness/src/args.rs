@@ -11,6 +11,7 @@ use std::time::Duration;
 use crate::parse::{count, non_negative, positive_seconds};
 use crate::schedule::{FaultKind, Schedule};
 
+// Each node is a process on this machine.
 /// The most nodes in one run of `synod test`.
 pub const NODES_MAX: usize = 500;
 
@@ -96,6 +97,8 @@ impl Concurrency {
     /// # Errors
     /// If it exceeds [`CLIENTS_MAX`].
     pub fn clients(self, nodes: usize) -> anyhow::Result<usize> {
+        // The parser has bounded the number as it was written. But it does not know the number of
+        // nodes, so the product is checked here.
         let clients = match self {
             Concurrency::Total(clients) => clients,
             Concurrency::PerNode(each) => each * nodes,
@@ -121,6 +124,7 @@ pub enum Nemesis {
 
 fn nemesis(word: &str) -> Result<Nemesis, String> {
     match word.trim() {
+        // An empty word, as in `--nemesis ""` or after a trailing comma, names no fault.
         "" | "none" => Ok(Nemesis::None),
         "all" => Ok(Nemesis::All),
         name => name.parse().map(Nemesis::Kind),

@@ -133,6 +133,7 @@ struct Campaign<'a> {
 pub(crate) fn run(args: &Common, subject: &dyn Subject) -> anyhow::Result<u8> {
     let kinds = requested_kinds(args, subject);
     check_faults(&kinds, args, subject)?;
+    // If the number of cores is unknown, assume the fewest.
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let campaign = Campaign {
         args,
@@ -157,6 +158,7 @@ pub(crate) fn run(args: &Common, subject: &dyn Subject) -> anyhow::Result<u8> {
         Validity::Valid => Ok(EXIT_VALID),
         Validity::Unknown => Ok(EXIT_UNKNOWN),
         Validity::Invalid(_) => {
+            // Only an invalid run has a failure that a smaller schedule could reproduce.
             campaign.shrink_if_requested(reported)?;
             Ok(EXIT_INVALID)
         }
@@ -204,6 +206,8 @@ fn check_faults(kinds: &[FaultKind], args: &Common, subject: &dyn Subject) -> an
     for fault in scheduled {
         check_available(fault.kind, &fault.aim, subject)?;
     }
+    // Drawn faults always fit the time limit and the nodes, so only those of `--schedule` are
+    // checked further.
     let nodes = subject.nodes();
     for fault in scheduled {
         ensure!(
@@ -275,6 +279,7 @@ impl Campaign<'_> {
     ) -> anyhow::Result<FinishedRun> {
         let args = self.args;
         let first_seed = args.seed.unwrap_or_else(random_seed);
+        // The three flags exclude each other, so their order here does not matter.
         let count = args.seeds.or(args.test_count).or(args.repeat).unwrap_or(1);
         // `--test-count` runs its seeds one after another, unless `--jobs` says otherwise.
         let jobs = if args.test_count.is_some() { args.jobs.unwrap_or(1) } else { self.jobs };
@@ -287,12 +292,14 @@ impl Campaign<'_> {
         self.side_by_side(trials, jobs, |run| {
             self.print_json(&run.json);
             if count > 1 {
+                // A single run needs no such line, because its full report follows.
                 self.say_briefly(&run);
             }
             counts.add(run.verdict.validity);
             if args.junit.is_some() {
                 let mut name = format!("seed {}", run.trial.seed);
                 if args.repeat.is_some() {
+                    // All runs have the same seed, and each case needs a name of its own.
                     name += &format!(", run {}", counts.total());
                 }
                 cases.push(run.junit_case(name));
@@ -300,7 +307,8 @@ impl Campaign<'_> {
             if reported.as_ref().is_none_or(|earlier| run.supersedes(earlier)) {
                 reported = Some(run);
             }
-            // `--repeat` counts how often a schedule fails, so it needs all its runs.
+            // `--repeat` counts how often a schedule fails, so it needs all its runs. An unknown
+            // verdict stops nothing, because a later seed may still find a failure.
             let stops = counts.invalid > 0 && !args.keep_going && args.repeat.is_none();
             if stops { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
@@ -313,6 +321,7 @@ impl Campaign<'_> {
     fn trial(&self, first_seed: u64, number: u64, kinds: &[FaultKind]) -> Trial {
         let args = self.args;
         let seed = if args.repeat.is_some() { first_seed } else { first_seed.wrapping_add(number) };
+        // With `--schedule`, the seed decides only what the schedule leaves open, and the requests.
         let schedule = match &args.schedule {
             Some(schedule) => schedule.clone(),
             None => self.subject.draw(seed, kinds, args.nemesis_interval, args.time_limit),
@@ -408,6 +417,7 @@ impl Campaign<'_> {
         };
         // Ctrl-C stops the nodes, which the verdict would blame on the subject.
         ensure!(!interrupted(), "interrupted");
+        // A run without any fault gets no such warning, because it does not claim to test faults.
         if !outcome.faults.is_empty() && outcome.faults.iter().all(|fault| fault.effect.is_none()) {
             let advice =
                 "no fault had any effect, so this run does not show that faults are tolerated";
@@ -471,6 +481,7 @@ impl Campaign<'_> {
             best.trial.schedule
         ));
         self.count_recurrence(&best)?;
+        // If nothing smaller failed, the report of this run has been printed already.
         if best.trial.directory != original.trial.directory {
             self.show(&best);
         }
@@ -530,7 +541,8 @@ fn write_file(file: &Path, contents: &str) -> anyhow::Result<()> {
     std::fs::write(file, contents).with_context(|| format!("cannot write {}", file.display()))
 }
 
-/// Deletes the files of a run that will not be reported.
+/// Deletes the files of a run that will not be reported. An error only leaves files behind, which
+/// is no reason to fail the test.
 fn discard(run: &FinishedRun) {
     _ = std::fs::remove_dir_all(&run.trial.directory);
 }

@@ -51,6 +51,8 @@ pub(crate) fn assess(
 ) {
     let mut exchanges: Vec<&Exchange> = events.exchanges.iter().collect();
     exchanges.sort_by_key(|exchange| exchange.time.start);
+    // The loop uses indexes, because the shortcomings of one fault depend on all others. The counts
+    // come first, because the shortcomings use them.
     for number in 0..faults.len() {
         let during = sent_during(&faults[number], &exchanges);
         faults[number].nodes = count_requests(&faults[number], during, events, nodes);
@@ -62,6 +64,7 @@ pub(crate) fn assess(
 fn sent_during<'a>(fault: &InjectedFault, exchanges: &'a [&'a Exchange]) -> &'a [&'a Exchange] {
     let start = exchanges.partition_point(|exchange| exchange.time.start < fault.from);
     let end = exchanges.partition_point(|exchange| exchange.time.start < fault.to);
+    // If a fault is recorded as ending before its start, it has no requests.
     &exchanges[start..end.max(start)]
 }
 
@@ -98,6 +101,8 @@ pub(crate) fn warnings(faults: &[InjectedFault]) -> Vec<String> {
     for (kind, mut faults) in by_kind {
         let total = counted(faults.len() as u64, &format!("{kind} fault"));
         faults.retain(|fault| !fault.shortcomings.is_empty());
+        // The longest fault is the example, because its shortcoming is the least likely to be
+        // chance. A kind without shortcomings gets no warning.
         let Some(longest) = faults.iter().max_by_key(|fault| duration(fault)) else { continue };
         warnings.push(format!(
             "{} of {total} tested too little; at {:.2} s, {}",
@@ -238,6 +243,7 @@ fn missing_failover(
     during: &[&Exchange],
     all_faults: &[InjectedFault],
 ) -> Option<String> {
+    // A fault that hit several nodes or none has no single node to take over from.
     let target = fault.row?;
     let has_other_nodes = fault.nodes.len() > 1;
     let needs_proof = match fault.planned.kind {
@@ -249,6 +255,7 @@ fn missing_failover(
         // other faults, no failover is demanded.
         _ => fault.planned.is_complete_partition(),
     };
+    // A single node has nobody to fail over to.
     if !has_other_nodes || !needs_proof {
         return None;
     }

@@ -133,7 +133,8 @@ impl EventLog {
         self.messages.omitted + self.log_lines.omitted + self.other_events.omitted
     }
 
-    /// Empties the quotas, and returns their events class by class, not sorted by time.
+    /// Empties the quotas, and returns their events class by class, not sorted by time. This also
+    /// resets the count of `omitted`, so read that first.
     pub(crate) fn take(&mut self) -> Vec<Event> {
         let mut events = Vec::new();
         for quota in [&mut self.messages, &mut self.log_lines, &mut self.other_events] {
@@ -157,6 +158,7 @@ pub fn excerpt(text: &str) -> String {
         out.push_str(start);
     } else {
         for letter in start.chars() {
+            // A tab only moves the cursor along the line, so it is kept.
             if letter.is_control() && letter != '\t' {
                 out.extend(letter.escape_default());
             } else {

@@ -52,6 +52,8 @@ struct Interval {
 }
 
 impl Interval {
+    /// The interval before the first read. No read lies beyond its ends, so their `read` and
+    /// `balance` are never reported.
     const UNBOUNDED: Interval = Interval {
         low: Bound { initial: i128::MIN, read: 0, balance: 0 },
         high: Bound { initial: i128::MAX, read: 0, balance: 0 },
@@ -105,6 +107,7 @@ pub(super) fn unreachable_balance(history: &History) -> Option<Evidence> {
                 Event::Completion => add_transfer(&mut completed, transfer),
             }
         }
+        // Only a read that was answered says anything about the balances.
         let Some(Reply::Balances(read)) = operation.reply() else { continue };
         let Some(certain) = before_read.remove(&position) else {
             // This is the read's first event, its invocation.
@@ -126,7 +129,8 @@ pub(super) fn unreachable_balance(history: &History) -> Option<Evidence> {
     None
 }
 
-/// The events of the operations that may have taken effect, with their positions, sorted by time.
+/// The events of the operations that may have taken effect, with their positions, sorted by time. A
+/// transfer that timed out has only an invocation, so it stays possible and never becomes certain.
 fn events(history: &History) -> Vec<(Time, Event, u32)> {
     let mut events = Vec::new();
     for (position, operation) in (0u32..).zip(&history.operations) {

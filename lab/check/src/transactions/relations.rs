@@ -95,6 +95,8 @@ impl<'a> Relations<'a> {
     }
 
     fn add(&mut self, step: Step) {
+        // A transaction that reads a key and writes it, or appends twice, does not depend on
+        // itself.
         if step.before == step.after {
             return;
         }
@@ -188,6 +190,9 @@ impl<'a> Relations<'a> {
             Level::SnapshotIsolation if self.facts.snapshots == Snapshots::FollowSession => {
                 (self.session_pairs(), Why::Session)
             }
+            // This level orders transactions only by their replies, so one that timed out precedes
+            // nothing. `order_as_written` only picks a plausible version order, and may use an
+            // earlier time for such a transaction.
             Level::Linearizable => (self.real_time_pairs(completed), Why::RealTime),
             _ => return,
         };
@@ -232,6 +237,8 @@ impl<'a> Relations<'a> {
                 continue;
             }
             for writer in self.writers(read.key) {
+                // The reader missed every write that is newer than the one that it read. This step
+                // is never marked as inferred: the mark is only for steps that order two writes.
                 if self.is_older.has(read.from, writer) {
                     self.add(Step::new(reader, writer, Why::Overwrites, Some(Key(read.key))));
                 }
@@ -251,6 +258,8 @@ impl<'a> Relations<'a> {
             Level::ReadAtomic => &[Level::ReadAtomic],
             Level::Causal => &[Level::ReadAtomic, Level::Causal],
             Level::SnapshotIsolation => &[Level::ReadAtomic, Level::SnapshotIsolation],
+            // The other levels need one serial order. That includes repeatable read, which has the
+            // same verdict as serializability.
             _ => &[Level::ReadAtomic, Level::SnapshotIsolation, Level::Serializable],
         };
         for &rules in weakest_first {

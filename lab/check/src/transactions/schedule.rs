@@ -149,7 +149,9 @@ impl<'a> Scheduler<'a> {
     }
 
     /// The earliest node that is not blocked, or else the earliest that is. The queues may still
-    /// hold nodes that have been placed since, which are skipped.
+    /// hold nodes that have been placed since, which are skipped. A node can be in a queue more
+    /// than once: it enters `ever_blocked` each time that it is blocked, and stays in the queue of
+    /// its key when it is placed although blocked.
     fn next_node(&mut self, places: &[u32]) -> Option<u32> {
         while let Some(entry) = self.ready.pop() {
             let Reverse((_, node)) = entry;
@@ -185,8 +187,11 @@ impl<'a> Scheduler<'a> {
 
         let mut written = self.facts.writes.row(transaction).iter().copied();
         if phase == Phase::Start {
+            // Two writers of a key must not overlap, whether the key is a register or a list.
             return written.find(|&key| self.keys[key as usize].is_locked);
         }
+        // A write of a register replaces the value that others may still have to read. The graph
+        // already puts the readers of a list before the appends that they missed.
         for key in written.filter(|&key| !self.is_list[key as usize]) {
             // A transaction must not wait for its own read, which is still pending if it reads and
             // writes at one node.
@@ -228,7 +233,8 @@ impl<'a> Scheduler<'a> {
             if self.is_list[read.key as usize] || state.writer != read.from {
                 continue;
             }
-            state.pending_readers = state.pending_readers.saturating_sub(1);
+            // This read was counted when the value became current, and is executed only once.
+            state.pending_readers -= 1;
             // Do not wait for zero: the last reader may be a blocked writer itself.
             if state.pending_readers <= 1 {
                 self.wake(read.key);

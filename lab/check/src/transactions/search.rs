@@ -68,7 +68,7 @@ struct Search<'a, 'b> {
     facts: &'a Facts,
     graph: &'a PrecedenceGraph,
     budget: &'a Budget<'b>,
-    /// The reads of each register.
+    /// The reads of each register. The rows of lists are empty.
     reads: Rows<RegisterRead>,
     /// The writers of each key.
     writers: Rows<u32>,
@@ -139,6 +139,7 @@ struct PendingKeys {
 }
 
 impl PendingKeys {
+    /// Every key is pending at first. The stack is reversed so that key 0 is checked first.
     fn all(keys: usize) -> PendingKeys {
         PendingKeys { stack: (0..keys as u32).rev().collect(), is_pending: vec![true; keys] }
     }
@@ -171,6 +172,7 @@ impl Search<'_, '_> {
             }
             // A transaction that moved may now cause a fault at any key that it accesses.
             for node in std::mem::take(&mut self.order.moved) {
+                // A helper node, which only bundles edges, accesses no key.
                 let Some(transaction) = self.graph.transaction(node) else { continue };
                 for read in self.facts.reads.row(transaction) {
                     pending.push(read.key);
@@ -190,13 +192,15 @@ impl Search<'_, '_> {
     /// Makes one pass over the writes and reads of a key. `writer_index` is scratch space, with an
     /// entry for each transaction.
     fn repair_key(&mut self, key: u32, writer_index: &mut [u32]) -> Result<(), Stop> {
-        // Both kinds of fault need two writers.
+        // Both kinds of fault need two writers, because a read of the initial value is never a
+        // fault (see below).
         if self.writers.row(key).len() < 2 {
             return Ok(());
         }
         let mut writers = self.writers.row(key).to_vec();
         self.sort_by_commit(&mut writers);
         if self.graph.shape == Shape::Snapshot {
+            // Neighbours suffice: if each writer commits before the next starts, no two overlap.
             for pair in writers.windows(2) {
                 self.separate_writers(pair[0], pair[1])?;
             }
@@ -205,6 +209,8 @@ impl Search<'_, '_> {
         for (index, &writer) in (0u32..).zip(&writers) {
             writer_index[writer as usize] = index;
         }
+        // A list has no reads here. They show the order of its appends, so the graph has their
+        // edges already.
         for at in 0..self.reads.row(key).len() {
             let RegisterRead { from, reader } = self.reads.row(key)[at];
             // The graph has put readers of the initial value before all writers already.
@@ -330,6 +336,7 @@ impl Search<'_, '_> {
                     conflict.added_edges = newest_first.into_vec();
                     conflict.added_edges.retain(|&other| other != edge);
                     self.reasons.truncate(edge as usize);
+                    // No node moves back: an order that respects more edges also respects fewer.
                     self.order.roll_back_to(edge);
                     return Ok(alternative);
                 }

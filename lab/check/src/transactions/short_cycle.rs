@@ -30,6 +30,7 @@ pub(super) fn shortest(
 ) -> Vec<u32> {
     let mut search = Search::among(nodes, edges, candidates);
     let mut best: Option<Cycle> = None;
+    // Helpers form no cycle among themselves, so every cycle has a transaction to start from.
     let starts = candidates.iter().copied().filter(|&node| is_transaction(node));
     for start in starts.take(STARTS_MAX) {
         let length_to_beat = best.as_ref().map_or(u32::MAX, |cycle| cycle.length);
@@ -91,9 +92,11 @@ impl Search {
         is_transaction: &impl Fn(u32) -> bool,
     ) -> Option<Cycle> {
         self.number += 1;
+        // Each entry is a node and the length of the path to it. The start counts as 1.
         let mut queue = VecDeque::from([(start, 1)]);
         while let Some((node, length)) = queue.pop_front() {
             self.looks += 1;
+            // A path only gets longer, so this one cannot close a shorter cycle.
             if length >= length_to_beat {
                 continue;
             }

@@ -25,6 +25,8 @@ pub(crate) fn judge(
     budget: &Budget<'_>,
 ) -> (Vec<Finding>, GuaranteeFinding) {
     if let Some((verdict, algorithm)) = known_verdict(history, report) {
+        // The history need not be converted for read uncommitted, which looks at no access in these
+        // cases: it is implied too, or unknown for lack of a successful operation.
         let findings = same_for_all_levels(&verdict, algorithm);
         return (findings, uncommitted::judge(history, report, budget));
     }
@@ -39,6 +41,8 @@ pub(crate) fn judge(
     let elapsed = budget.watcher.now().saturating_sub(begin);
 
     let mut findings = same_for_all_levels(&verdict, "as read committed");
+    // Only read committed was really checked, so it alone gets the name of the algorithm and the
+    // time.
     if let Some(checked) = findings.iter_mut().find(|one| one.level == Level::ReadCommitted) {
         checked.algorithm = ALGORITHM.into();
         checked.elapsed = elapsed;
@@ -77,6 +81,8 @@ fn as_transactions(history: &History) -> History {
     for operation in &mut transactions.operations {
         let kind = match operation.call {
             Call::Write(value) => AccessKind::Write(value),
+            // The importers turn each of these transactions into a write or a read, and into
+            // nothing else. A read without a successful reply has no value.
             _ => AccessKind::Read(operation.value_read()),
         };
         let accesses: Box<[Access]> = Box::new([Access { key: operation.key, kind }]);

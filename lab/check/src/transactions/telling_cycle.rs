@@ -30,12 +30,12 @@ use crate::verdict::{Edge, Level, Why};
 /// Above so many transactions no cycle is looked for. The relations have a size quadratic in it.
 const TRANSACTIONS_MAX: usize = 64;
 
-/// How many steps the search for cycles of one length may take. Short lengths must leave steps for
-/// the longer ones.
+/// How much work the search for cycles of one length may do, counted in extensions of a path. Short
+/// lengths must leave work for the longer ones.
 const STEPS_MAX: u32 = 200_000;
 
-/// How many steps the searches for cycles of all lengths may take together. This bounds the time
-/// that an explanation adds to a verdict.
+/// How much work the searches for cycles of all lengths may do together. This bounds the time that
+/// an explanation adds to a verdict.
 const ALL_STEPS_MAX: u32 = 4_000_000;
 
 /// How many pairs of writes are ordered by inference before the search for a cycle is given up.
@@ -89,6 +89,8 @@ pub(super) fn describe(
         violates_serializable: OnceCell::new(),
     };
     // A person expects the versions in the order in which they were written, so try that first.
+    // That order can stand in the way of the inferences that lead to a cycle, so the second try
+    // does without it.
     let cycle = finder.find(Versions::AsWritten).or_else(|| finder.find(Versions::AsRequired))?;
 
     let mut steps = cycle.steps;
@@ -147,6 +149,7 @@ struct Finder<'a> {
     level: Level,
     /// For each operation of the piece, the result of [`committed_by`].
     committed: &'a [Time],
+    /// What is left of `ALL_STEPS_MAX`. These are units of work, not the steps of a cycle.
     steps_left: u32,
     // Each of these takes a whole check of the piece, so it is computed only when a name needs it.
     violates_read_committed: OnceCell<bool>,
@@ -160,6 +163,7 @@ struct PathSearch<'a> {
     names: Names,
     length: usize,
     path: Vec<Step>,
+    /// The work that this search may still do. At 0 it keeps the best cycle so far.
     steps_left: u32,
     best: Option<Vec<Step>>,
 }
@@ -169,7 +173,8 @@ impl Finder<'_> {
     fn find(&mut self, versions: Versions) -> Option<Cycle> {
         let mut relations = Relations::of(self.history, self.facts, self.level);
         // The replies may form a cycle without any anti-dependency. Every write on it would be
-        // older than every other, so no version order is built from that.
+        // older than every other, so no version order is built from that. Such a cycle is reported
+        // as it is, whatever its name.
         if relations.has_cyclic_version_order() {
             return self.best(&relations, Names::Any);
         }
@@ -212,6 +217,7 @@ impl Finder<'_> {
         if let Some(cycle) = self.lost_update(relations, names) {
             return Some(cycle);
         }
+        // No transaction depends on itself, so the shortest possible cycle has two steps.
         for length in 2..=relations.count as usize {
             let allowed = STEPS_MAX.min(self.steps_left);
             let path = Vec::new();
@@ -284,6 +290,7 @@ impl Finder<'_> {
         if !forbids(self.level, cycle) {
             return;
         }
+        // The name is tested last, because that may take a whole check of the piece.
         let is_easier =
             search.best.as_ref().is_none_or(|best| difficulty(cycle) < difficulty(best));
         if is_easier && self.accepts_name(cycle, search.names) {

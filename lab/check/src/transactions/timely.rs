@@ -70,6 +70,8 @@ pub(super) fn find(
         let transactions = match search(history, facts, level, Some(&timely), &share) {
             SearchOutcome::Contradiction(transactions) => transactions,
             found @ SearchOutcome::Order(_) => return found,
+            // There is no contradiction to say whom to let off, so another try would only repeat
+            // this one.
             SearchOutcome::Exhausted(..) => break,
         };
         // A contradiction that is only due to the assumed real time would be a false violation. It
@@ -99,6 +101,8 @@ fn without_stale_reads(history: &History, facts: &Facts) -> Vec<bool> {
         let invoked = facts.operation(history, reader).invoked;
         let completed_before = timeline.partition_point(|write| write.time < invoked);
         let written = match read.from {
+            // The initial value is older than every write. A writer that timed out never completes,
+            // so a read of its value is never stale.
             INITIAL => Time::MIN,
             from => facts.operation(history, from).completed,
         };

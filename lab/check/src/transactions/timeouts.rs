@@ -24,7 +24,8 @@ const STEPS_PER_EXPLANATION: u64 = 20_000;
 /// For each class, how many of its transfers are used. It is empty while none is.
 pub(super) type Usage = Vec<u32>;
 
-/// What the transfers of a class do. The amount is positive, and the accounts differ.
+/// What the transfers of a class do. The amount is positive, and the accounts differ. `ledger`
+/// handles only small amounts and balances, so no arithmetic in this file overflows.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Effect {
     from: usize,
@@ -42,6 +43,7 @@ impl Effect {
         } else if transfer.amount > 0 {
             Some(Effect { from, to, amount: transfer.amount })
         } else {
+            // A negative amount flows in the other direction.
             Some(Effect { from: to, to: from, amount: -transfer.amount })
         }
     }
@@ -118,6 +120,7 @@ impl Pool {
 
     /// Uses the next transfer of a class, and returns its position in the history.
     pub(super) fn take(&self, usage: &mut Usage, class: usize) -> u32 {
+        // The usage is empty until its first transfer is taken.
         usage.resize(self.classes.len(), 0);
         let member = &self.classes[class].members[usage[class] as usize];
         usage[class] += 1;
@@ -165,6 +168,7 @@ impl Search<'_> {
     fn run(&mut self, effort: &mut Effort<'_>) {
         effort.spend(self.residual.len());
         let needed = self.fewest_transfers_needed();
+        // No transfer is needed exactly if all residuals are 0, so `chosen` explains the change.
         if needed == 0 {
             self.found.push(self.chosen.clone());
             return;
@@ -188,6 +192,7 @@ impl Search<'_> {
             self.residual[to] += amount;
             self.excluded.push(class);
         }
+        // The exclusions hold only for lists that begin with the current `chosen`.
         self.excluded.truncate(excluded_before);
     }
 
@@ -218,6 +223,7 @@ impl Search<'_> {
     fn ranked_candidates(&self, effort: &mut Effort<'_>) -> Vec<(i64, usize)> {
         // Every explanation has a transfer that moves this account in the right direction.
         let largest = self.residual.iter().enumerate().max_by_key(|(_, residual)| residual.abs());
+        // Only a bank without accounts has no largest residual.
         let Some((account, &residual)) = largest else { return Vec::new() };
         let classes = &self.pool.by_account[account];
         let candidates = if residual < 0 { &classes.outgoing } else { &classes.incoming };
@@ -252,6 +258,8 @@ impl Search<'_> {
     fn is_available(&self, class: usize) -> bool {
         let used_before = self.query.usage.get(class).map_or(0, |&used| used as usize);
         let used_here = self.chosen.iter().filter(|&&chosen| chosen == class).count();
+        // The members are in the order of invocation. If the next one was invoked too late, so were
+        // all the rest.
         let Some(next) = self.pool.classes[class].members.get(used_before + used_here) else {
             return false;
         };

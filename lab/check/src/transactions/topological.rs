@@ -84,6 +84,7 @@ pub(super) fn cyclic_among_unplaced(
     while let Some(node) = dead_ends.pop() {
         remains[node as usize] = false;
         for &earlier in predecessors.row(node) {
+            // A predecessor that was placed is on no cycle, and has no count of successors.
             if !remains[earlier as usize] {
                 continue;
             }

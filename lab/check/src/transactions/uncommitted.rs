@@ -26,6 +26,7 @@ pub(crate) fn judge(history: &History, report: &Report, budget: &Budget<'_>) -> 
     let run = |algorithm, check: fn(&History) -> Verdict| {
         GuaranteeFinding::of(Guarantee::ReadUncommitted, algorithm, history, budget, check)
     };
+    // Read committed forbids dirty writes too, so its verdict saves the check if it holds.
     if report.decided(Level::ReadCommitted) == Some(true) {
         run("implied by read_committed", |_| Verdict::holds())
     } else if history.model == ModelKind::Bank {
@@ -83,6 +84,8 @@ fn check(history: &History) -> Result<(), Evidence> {
     let mut graph = Graph { history, writes: index_writes(history), edges: Vec::new() };
     let mut longest_reads = vec![LongestRead { list: &[], reader: 0 }; history.keys.len()];
     for (reader, operation) in (0u32..).zip(&history.operations) {
+        // Only a successful transaction has a reply that says what it read, and is known to have
+        // committed.
         if !operation.is_ok() {
             continue;
         }
@@ -179,7 +182,9 @@ impl Graph<'_> {
                 _ => continue,
             };
             // Many stores return 0 for a missing key. So a 0 that nobody wrote is not reported as
-            // an invented value, even if the history has another initial value.
+            // an invented value, even if the history has another initial value. A read of the
+            // initial value needs no writer, and so gives no edge. A list has no such exceptions:
+            // it starts empty, so each element needs an append.
             let is_default_zero =
                 *history.value(value) == Datum::Int(0) && !self.writes.contains_key(&(key, value));
             if is_default_zero || is_initial(history, value) {
@@ -215,6 +220,7 @@ impl Graph<'_> {
             // because the elements on both sides of it are still in order.
             let Some(writer) = writes.installed_by else { continue };
             let later = Version { writer, value };
+            // Two appends of one transaction give no edge, which would be a cycle by itself.
             if let Some(earlier) = previous
                 && earlier.writer != writer
             {
@@ -234,8 +240,11 @@ impl Graph<'_> {
         if cyclic.is_empty() {
             return None;
         }
+        // Every node is a transaction, so each counts towards the length of the cycle.
         let writers = short_cycle::shortest(nodes, &pairs, &cyclic, |_| true);
 
+        // Several keys or reads may order the same two writers. Any one of them proves the edge, so
+        // the first is cited.
         let mut first_edge: Map<(u32, u32), &Overwrite> = Map::default();
         for (&pair, edge) in pairs.iter().zip(&self.edges) {
             first_edge.entry(pair).or_insert(edge);

@@ -35,7 +35,8 @@ pub(super) fn check(
     level: Level,
     budget: &Budget<'_>,
 ) -> SearchOutcome {
-    // First come the edges along which a transaction learns of another.
+    // First come the edges along which a transaction learns of another. A read of the initial value
+    // has no writer to learn of. The capacity is only a guess.
     let mut edges = RequiredEdges::with_capacity(2 * facts.len());
     let mut nodes = facts.len() as u32;
     for reader in 0..facts.len() as u32 {
@@ -44,6 +45,9 @@ pub(super) fn check(
         }
     }
     let mut prefixes = Rows::default();
+    // Only causal consistency has sessions, and needs a path from every writer in a list to its
+    // readers. At the other levels the edge from the last writer and the order of appends put these
+    // writers before the reader.
     if level == Level::Causal {
         facts.visit_session_order(history, &mut |earlier, later| edges.add(earlier, later));
         prefixes = add_list_prefixes(facts, &mut nodes, &mut edges);
@@ -57,6 +61,7 @@ pub(super) fn check(
         Level::ReadAtomic => atomic::infer_edges(facts, &mut edges),
         Level::Causal => CausalOrder::new(facts, nodes, &edges.all()[..causal_edges])
             .and_then(|order| order.infer_edges(history, &prefixes, budget, &mut edges)),
+        // Read committed has no further edges.
         _ => Ok(()),
     };
     if let Err(outcome) = inferred {
@@ -85,6 +90,7 @@ fn proof(
     let mut proof = cycle.clone();
     for (at, &earlier) in cycle.iter().enumerate() {
         let later = cycle[(at + 1) % cycle.len()];
+        // An edge that was not inferred needs no third transaction.
         let Some(reader) = edges.reader_behind((earlier, later)) else { continue };
         let predecessors = topological::predecessors(nodes, &edges.all()[..causal_edges]);
         proof.extend(causes::causal_path(&predecessors, earlier, reader));
@@ -142,6 +148,7 @@ fn add_list_prefixes(
 /// Orders the appends to each list as its longest read shows them. An append that no read returned
 /// can only have come after all of those.
 fn add_append_orders(facts: &Facts, edges: &mut RequiredEdges) {
+    // This only saves building the tables below.
     if facts.lists.is_empty() {
         return;
     }
@@ -149,6 +156,7 @@ fn add_append_orders(facts: &Facts, edges: &mut RequiredEdges) {
     // For each transaction, the key of the last list that showed one of its appends.
     let mut last_list_of = vec![u32::MAX; facts.len()];
     for list in &facts.lists {
+        // If every read found the list empty, nothing orders its appends.
         let Some(&newest) = list.order.last() else { continue };
         for pair in list.order.windows(2) {
             edges.add(pair[0], pair[1]);

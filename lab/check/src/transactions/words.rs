@@ -63,7 +63,8 @@ fn old_read(phrases: &Phrases<'_>, step: &Step) -> Option<String> {
     Some(phrases.read(read))
 }
 
-/// The read in which the second transaction of a step saw the first, and the value that it saw.
+/// The read in which the second transaction of a step saw the first, and the value that it saw. If
+/// a list has several elements of the first transaction, this is the one that it appended last.
 fn new_read<'a>(phrases: &Phrases<'a>, step: &Step) -> Option<(KeyRead<'a>, Value)> {
     let written = phrases.written(step.before, step.key?);
     for read in phrases.external_reads(step.after, step.key?) {
@@ -81,6 +82,8 @@ fn lost_update(phrases: &Phrases<'_>, one: &Step, other: &Step) -> Option<String
     let changed = if phrases.appends(one.before, one.key?) { "appended to" } else { "replaced" };
     let first = phrases.name(one.before);
     let second = phrases.name(other.before);
+    // The two may have read different values, such as lists of different lengths. "Both read" would
+    // then be false.
     if first_read == second_read {
         return Some(format!("{first} and {second} both read {first_read}, and both {changed} it"));
     }
@@ -115,6 +118,8 @@ fn step_by_step(phrases: &Phrases<'_>, cycle: &[Step]) -> Option<String> {
     if let Some(last) = steps.iter().rposition(|step| step.why == Why::Overwrites) {
         steps.rotate_left((last + 1) % cycle.len());
     }
+    // The shorter sentence says that the reader came after the writer, or saw it. An order of two
+    // writes says neither, and is told step by step.
     if let [first, missed] = &steps[..]
         && missed.why == Why::Overwrites
         && matches!(first.why, Why::Session | Why::RealTime | Why::ReadsFrom)
@@ -144,6 +149,7 @@ fn missed_predecessor(phrases: &Phrases<'_>, first: &Step, missed: &Step) -> Opt
             Some(format!("{reader} read {read} after {write} had completed"))
         }
         _ => {
+            // The caller leaves only `Why::ReadsFrom` for this arm.
             let (_, seen) = new_read(phrases, first)?;
             let saw = phrases.write_by(writer, first.key?, seen);
             let write = phrases.write(writer, missed.key?, last_write(phrases, missed)?);
@@ -210,6 +216,7 @@ pub fn step(history: &History, edge: &Edge) -> String {
     step.key = best.map(|(_, key)| key);
     // Say "came before" only of an order that the history shows, and otherwise "must come before".
     step.inferred = !matches!(best, Some((Support::Shown, _)));
+    // If no key shows the step, or its reason is not one of transactions, only the order is stated.
     clause(&phrases, &step).unwrap_or_else(|| {
         format!("{} comes before {}", phrases.name(edge.before), phrases.name(edge.after))
     })
@@ -223,7 +230,9 @@ enum Support {
     Shown,
 }
 
-/// The key that shows a step best. It has to be found again, because an [`Edge`] has no key.
+/// The key that shows a step best. It has to be found again, because an [`Edge`] has no key. Both
+/// transactions access that key, so the keys of the first suffice. Among equally good keys, the
+/// highest wins.
 fn best_key(phrases: &Phrases<'_>, step: &Step) -> Option<(Support, Key)> {
     let accesses = phrases.history.accesses(step.before);
     let mut keys: Vec<Key> = accesses.iter().map(|access| access.key).collect();
@@ -238,7 +247,8 @@ fn best_key(phrases: &Phrases<'_>, step: &Step) -> Option<(Support, Key)> {
     best
 }
 
-/// How well a step's key shows it, or `None` if the step cannot be about that key.
+/// How well a step's key shows it, or `None` if the step cannot be about that key. Steps of real
+/// time and of sessions are about no key.
 fn support(phrases: &Phrases<'_>, step: &Step) -> Option<Support> {
     let history = phrases.history;
     let key = step.key?;
@@ -247,7 +257,8 @@ fn support(phrases: &Phrases<'_>, step: &Step) -> Option<Support> {
         Why::WriteOrder => {
             // Appends of two transactions can alternate, so the first of one is compared with the
             // last of the other. A read of a list shows their order directly. Without such a read,
-            // only the order of the two transactions can support the step.
+            // only the order of the two transactions can support the step. A register has no reads
+            // of a list, so for it the choice of the values does not matter.
             let older = *phrases.written(step.before, key).first()?;
             let newer = last_write(phrases, step)?;
             let in_lists = order_in_lists(history, key, older, newer);
@@ -256,6 +267,8 @@ fn support(phrases: &Phrases<'_>, step: &Step) -> Option<Support> {
         Why::Overwrites => {
             let missed = last_write(phrases, step)?;
             let reads = phrases.external_reads(step.before, key);
+            // Unlike `old_read`, this has no fallback: a key whose reads all contain the value does
+            // not show that it was missed.
             let read = reads.iter().find(|read| !read.values.contains(&missed))?;
             // A list keeps all its elements, so an element that it lacks was appended later.
             if read.is_list {
@@ -272,7 +285,8 @@ fn support(phrases: &Phrases<'_>, step: &Step) -> Option<Support> {
     }
 }
 
-/// The position of the first transaction that writes a value to a register.
+/// The position of the first transaction that writes a value to a register. If several write it,
+/// the first is a guess, which affects only the wording and the key that a step names.
 fn first_writer(history: &History, key: Key, value: Value) -> Option<u32> {
     let write = Access { key, kind: AccessKind::Write(value) };
     (0..history.operations.len() as u32).find(|&i| history.accesses(i).contains(&write))

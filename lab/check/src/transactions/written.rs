@@ -50,7 +50,8 @@ pub(super) struct WriteIndex {
 
 impl WriteIndex {
     /// Indexes the writes, and decides which keys are lists. Fails if an operation is not a
-    /// transaction, or if a key is both written and appended to.
+    /// transaction, or if a key is both written and appended to. The checks know only these two
+    /// kinds of key, so the verdict is then unknown.
     pub(super) fn of(history: &History) -> Result<WriteIndex, FactsError> {
         if !history.operations.iter().all(|operation| matches!(operation.call, Call::Txn(_))) {
             return Err(FactsError::Unclear("some operations are no transactions"));
@@ -80,6 +81,9 @@ impl WriteIndex {
                     }
                     AccessKind::Read(_) | AccessKind::ReadList(_) => continue,
                 };
+                // A transaction of unknown outcome may have committed, so it counts like a
+                // successful one. An earlier append stays in its list, but is `Overwritten` too: a
+                // read that ends with it has seen only a part of the transaction.
                 let status = if has_failed {
                     WriteStatus::Failed
                 } else if last_writer[key as usize] == writer {
@@ -147,6 +151,7 @@ impl WriteIndex {
     pub(super) fn writes_of(&self, key: u32, value: Value) -> impl Iterator<Item = Write> + '_ {
         let mut index = self.heads.get(&(key, value)).copied().unwrap_or(NONE);
         std::iter::from_fn(move || {
+            // `NONE` is beyond the end of the vector, which ends the iteration.
             let write = *self.writes.get(index as usize)?;
             index = write.next;
             Some(write)

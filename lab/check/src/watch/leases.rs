@@ -75,6 +75,7 @@ pub(super) fn is_grant(operation: &Operation) -> bool {
 fn succeeded(operation: &Operation) -> bool {
     match operation.reply() {
         Some(Reply::Etcd(reply)) => reply.body != ReplyBody::LeaseRefused,
+        // Only a reply in etcd's form can say that the request was refused.
         Some(_) => true,
         None => false,
     }
@@ -84,6 +85,9 @@ fn leases(history: &History) -> BTreeMap<i64, Lease> {
     let mut leases: BTreeMap<i64, Lease> = BTreeMap::new();
     for (position, operation) in (0..).zip(&history.operations) {
         let Call::Etcd(request) = &operation.call else { continue };
+        // Grants and revocations excuse the store, so they count whenever they may have taken
+        // effect. Renewals bind the store, so they count only if they succeeded. A revocation also
+        // counts if it was refused, which can only hide a violation.
         match **request {
             Request::LeaseGrant { id, ttl } if succeeded(operation) => {
                 let lease = leases.entry(id).or_default();
@@ -174,6 +178,8 @@ fn ended_early(history: &History, id: i64, lease: &Lease, deletion: Deletion) ->
         history.key(key),
         earliest_end - seen_at
     );
+    // Unlike a renewal after a revocation, this evidence is not `sufficient`: the violation also
+    // needs the watch event, which is not an operation.
     Some(Evidence { operations: vec![last_renewal], reason, ..Evidence::default() })
 }
 
@@ -184,6 +190,7 @@ fn is_before(grant: &Operation, deletion: Deletion) -> bool {
         Some(Reply::Etcd(reply)) if reply.revision > 0 => reply.revision < deletion.revision,
         // The revision was not recorded. But a key can only be deleted after it was put.
         Some(_) => grant.completed <= deletion.first_put_at,
+        // A grant without a reply may take effect at any later time, or never.
         None => false,
     }
 }
@@ -201,8 +208,11 @@ fn deletions_by_lease(history: &History) -> BTreeMap<(i64, i64), Deletion> {
                 key: event.key,
                 revision: event.revision,
                 seen_at: response.time,
+                // A key has a sole lease only if it was put, so this entry exists.
                 first_put_at: owners.first_put_at[&event.key],
             };
+            // Several watches, and several keys of the lease, may report one end. The earliest
+            // report is the tightest bound on its time.
             let earliest = deletions.entry((lease, event.revision)).or_insert(deletion);
             if deletion.seen_at < earliest.seen_at {
                 *earliest = deletion;
@@ -265,9 +275,12 @@ impl Owners {
 
     /// Notes a put that attaches `key` to `lease`, or to no lease if that is 0.
     fn note_put(&mut self, key: Key, lease: i64, invoked: Time) {
+        // Operations are sorted by invocation, so the first put that is noted is the earliest.
         self.first_put_at.entry(key).or_insert(invoked);
         let owner = if lease == 0 { Owner::Unclear } else { Owner::Lease(lease) };
         let known = self.by_key.entry(key).or_insert(owner);
+        // The puts of a key are not ordered here. If they name different leases, it is unknown
+        // which lease held the key when it was deleted.
         if *known != owner {
             *known = Owner::Unclear;
         }

@@ -58,6 +58,9 @@ impl<'a> Record<'a> {
             record.note(event.revision, event.key, event.change);
         }
         for stream in &history.watches {
+            // Coverage assumes that the stream is reliable, which is checked separately. It leaves
+            // out the revisions before the first event and after the last, for which the stream may
+            // have been not yet open or already broken.
             if let (Some(first), Some(last)) = (events(stream).next(), events(stream).last()) {
                 record.coverage.push((stream, first.revision..=last.revision));
             }
@@ -92,6 +95,8 @@ impl<'a> Record<'a> {
         }
         let Some(AnyReply::Etcd(reply)) = operation.reply() else { return };
         let revision = reply.revision;
+        // Revisions start at 1, and 0 means that the input has none. The changes of such a reply
+        // cannot be placed in the record.
         let is_revision_recorded = revision > 0;
         if !is_revision_recorded {
             return;
@@ -104,6 +109,8 @@ impl<'a> Record<'a> {
             // key; otherwise the reply's revision is that of an earlier request.
             (Request::Put(put), ReplyBody::Nothing) => self.note_put(revision, put),
             (Request::Delete(range), ReplyBody::Deleted(1)) => self.note_delete(revision, range),
+            // A deletion of several keys does not say which they were. A transaction counts only if
+            // its branch was recorded; its puts then need no reply of their own.
             (Request::Txn(txn), ReplyBody::Txn { succeeded: Some(succeeded), replies }) => {
                 let branch = if *succeeded { &txn.then } else { &txn.otherwise };
                 for (index, step) in branch.iter().enumerate() {
@@ -215,7 +222,9 @@ impl<'a> Record<'a> {
     }
 }
 
-/// Whether a reply shows that its request created a revision, and every key that it changed.
+/// Whether a reply shows that its request created a revision, and every key that it changed. These
+/// are the changes that `note_operation` records. A deletion of a range does not qualify, because
+/// its reply only counts the keys.
 fn shows_all_changes(request: &Request, body: &ReplyBody) -> bool {
     match (request, body) {
         (Request::Put(_), ReplyBody::Nothing) => true,

@@ -35,6 +35,7 @@ pub(super) fn violation(
         "filter" => filter(stream, record),
         "previous" => previous(stream, record),
         "created" => events(stream).find_map(|event| created(event, record)),
+        // The caller passes only the names in `GUARANTEES`.
         _ => None,
     }
 }
@@ -48,6 +49,7 @@ fn requested_start(stream: &WatchStream) -> Option<i64> {
 fn ordered(stream: &WatchStream) -> Option<String> {
     let mut last = 0;
     for event in events(stream) {
+        // Equal revisions are in order: all changes of one request share a revision.
         if event.revision < last {
             let revision = event.revision;
             return Some(format!("an event of revision {revision} came after one of {last}"));
@@ -74,6 +76,9 @@ fn unique(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
 fn atomic(stream: &WatchStream) -> Option<String> {
     let mut last_revision = None;
     for response in &stream.responses {
+        // A response without events, such as a progress notification, splits nothing. Comparing
+        // with the previous events suffices, because a revision that returns later violates
+        // `ordered`.
         let (Some(first), Some(last)) = (response.events.first(), response.events.last()) else {
             continue;
         };
@@ -94,6 +99,8 @@ fn reliable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
     }
     let delivered: HashSet<(i64, Key)> =
         events(stream).map(|event| (event.revision, event.key)).collect();
+    // The stream may be out of order, so these are the lowest and the highest revision. A stream
+    // without events owes nothing here: it may have broken before its first event.
     let first = events(stream).map(|event| event.revision).min()?;
     let last = events(stream).map(|event| event.revision).max()?;
     let was_delivered = |revision, key| delivered.contains(&(revision, key));
@@ -107,6 +114,8 @@ fn reliable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
 /// A stream that starts at a revision begins with the first change from there on. A client that
 /// reconnects relies on this to lose nothing.
 fn resumable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
+    // A stream "from now on" has no known start, and one without events may just have broken early.
+    // Neither can be judged.
     let start = requested_start(stream)?;
     let first = events(stream).next()?.revision;
     // Nothing was delivered before the first event, so every watched change there is missing.
@@ -151,6 +160,7 @@ fn bookmarkable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
                 "progress {progress} was notified before the change of {name} at {revision} had come"
             ));
         }
+        // A notification with a lower revision does not withdraw an earlier promise.
         promised = promised.max(progress);
     }
     None
@@ -221,7 +231,9 @@ fn wrong_previous(event: &WatchEvent, record: &Record<'_>) -> Option<String> {
     })
 }
 
-/// The event of a put says "created" exactly if the key did not exist before it.
+/// The event of a put says "created" exactly if the key did not exist before it. It is not checked
+/// if the flag was not recorded, or if no earlier change of the key is: the key may have existed
+/// before the history began.
 fn created(event: &WatchEvent, record: &Record<'_>) -> Option<String> {
     let Change::Put(_) = event.change else { return None };
     let says_created = event.created?;

@@ -113,6 +113,7 @@ impl Workload {
     /// assert!(history.warnings.is_empty());
     /// ```
     pub fn history(&self) -> History {
+        // A split brain, a lost update and a reordered session each need two processes.
         assert!(self.processes > 1 && self.keys > 0, "a workload needs two processes and a key");
         let mut events = self.simulate();
         match self.plant {
@@ -150,6 +151,7 @@ impl Workload {
         let mut events: Vec<Event> = Vec::with_capacity(self.operations);
         let mut in_flight = BinaryHeap::new();
         for process in 0..self.processes {
+            // The processes start at slightly different times.
             let invoked = random.below(LONGEST_DELAY) as Time;
             in_flight.push(Reverse(Request::sent(process, invoked, &mut random)));
         }
@@ -186,6 +188,7 @@ impl Workload {
             let read = event.read.map(|value| builder.value(Datum::Int(value)));
             let write = event.write.map(|value| builder.value(Datum::Int(value)));
             let (call, reply) = match (read, write) {
+                // Only `Plant::LostUpdate` makes an event both read and write.
                 (Some(expected), Some(new)) => (Call::Cas { expected, new }, Reply::Flag(true)),
                 (Some(value), None) => (Call::Read, Reply::Value(value)),
                 (None, Some(value)) => (Call::Write(value), Reply::Done),
@@ -222,7 +225,8 @@ impl Request {
     }
 }
 
-/// A random duration from 1 to `longest`.
+/// A random duration from 1 to `longest`. It is never 0, because operations with equal times count
+/// as concurrent, and those of one process must not overlap.
 fn ticks_up_to(longest: usize, random: &mut Random) -> Time {
     1 + random.below(longest) as Time
 }

@@ -50,6 +50,7 @@ fn value_seen_replaced(events: &[Event], at: usize) -> Option<i64> {
         .filter(|&value| value != current && value != 0);
     let newer = earlier_values.next()?;
     let older = earlier_values.next()?;
+    // Two reads of the same value do not show that it was replaced.
     if older != newer { Some(older) } else { None }
 }
 
@@ -60,6 +61,8 @@ fn value_seen_replaced(events: &[Event], at: usize) -> Option<i64> {
 pub(super) fn lost_update(events: &mut [Event]) {
     for first in events.len() / 2..events.len() {
         let Event { process, key, write: Some(_), .. } = events[first] else { continue };
+        // The first write of a key replaces no write, and the last has no successor to race with.
+        // Both are passed over.
         let Some(replaced) = events[..first].iter().rfind(|event| event.writes(key)) else {
             continue;
         };
@@ -92,6 +95,7 @@ fn value_before_seen_write(events: &[Event], at: usize) -> Option<i64> {
     let Event { process: reader, key, read: Some(value), write: None, .. } = events[at] else {
         return None;
     };
+    // A read of the initial value has no source, and is passed over.
     let source = events[..at].iter().rposition(|event| event.write == Some(value))?;
     let writer = events[source].process;
     // To miss one's own write would violate read your writes instead.
@@ -114,5 +118,7 @@ fn value_before_seen_write(events: &[Event], at: usize) -> Option<i64> {
         }
         saw_later_write = saw_later_write || event.read.is_some_and(is_later_write);
     }
+    // Without having seen a later write of the writer, the reader would only be stale, which does
+    // not violate the order of that session.
     if saw_later_write { older.write } else { None }
 }

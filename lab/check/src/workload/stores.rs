@@ -46,6 +46,8 @@ impl SimulatedStore for SingleCopy {
     fn advance(&mut self, served: usize, _process: usize, _random: &mut Random) {
         let should_be_split = self.split_during.contains(&served);
         if should_be_split && !self.is_split {
+            // Both halves start from the same state. Afterwards the second copy is never used
+            // again, which loses its writes.
             self.copies[1] = self.copies[0].clone();
         }
         self.is_split = should_be_split;
@@ -86,6 +88,7 @@ impl SimulatedStore for LaggingLog {
     fn advance(&mut self, _served: usize, process: usize, random: &mut Random) {
         let processes = self.applied.len();
         let lag = random.below(LAG_PER_PROCESS * processes);
+        // A replica never goes back, or its process could see an older state after a newer one.
         self.applied[process] = self.applied[process].max(self.length.saturating_sub(lag));
     }
 
@@ -187,6 +190,7 @@ impl Gossip {
 impl SimulatedStore for Gossip {
     fn advance(&mut self, _served: usize, process: usize, random: &mut Random) {
         if random.percent(GOSSIP_PERCENT) {
+            // The peer may be the process itself, and then nothing is transferred.
             let peer = random.below(self.replicas.len());
             self.transfer(peer, process);
         }
@@ -201,6 +205,8 @@ impl SimulatedStore for Gossip {
         replica.clock += 1;
         let write = Write { key, value, stamp: Stamp { clock: replica.clock, process } };
         replica.received[process] += 1;
+        // The new stamp is later than all that this replica has, so the write wins under either
+        // rule.
         replica.current[key] = write;
         self.writes_by_process[process].push(write);
     }

@@ -31,7 +31,8 @@ pub(super) enum Failure {
 }
 
 impl Failure {
-    /// Whether the server says that the lease does not exist.
+    /// Whether the server says that the lease does not exist. A failure keeps only the message, so
+    /// this looks for etcd's words.
     pub(super) fn is_missing_lease(&self) -> bool {
         matches!(self, Failure::Error(message) if message.contains("lease not found"))
     }
@@ -92,6 +93,7 @@ impl Client {
         let connecting = async { timeout(limit, Connection::connect(&[member], Vec::new())).await };
         match self.runtime.block_on(connecting) {
             Ok(Ok(connection)) => Ok(connection),
+            // Whether connecting failed or timed out, the request has not been sent.
             Ok(Err(_)) | Err(_) => Err(Failure::Unreachable),
         }
     }
@@ -116,7 +118,8 @@ impl Client {
     /// Opens a stream with `request`, and passes each response to `on_response`.
     ///
     /// `send_more` runs meanwhile, and can send further requests through its argument. The stream
-    /// is closed as soon as `send_more` returns or `on_response` breaks.
+    /// is closed as soon as `send_more` returns or `on_response` breaks. Unlike `call`, this does
+    /// not keep the connection: the next stream usually goes to another member.
     pub(super) fn stream<R: Message, M: Message + Default>(
         &mut self,
         member: SocketAddr,

@@ -22,7 +22,7 @@ use crate::events::{Answer, EventLog, Exchange, Kind};
 use crate::outcome::Latencies;
 
 /// An operation that gets a process of its own has a process number above this one. Clients are
-/// numbered from 0, and there are far fewer of them, so the numbers cannot collide.
+/// numbered from 0, and `settings` allows only a few hundred, so the numbers cannot collide.
 const SINGLE_PROCESSES_ABOVE: usize = 1000;
 
 /// How an operation ended.
@@ -188,7 +188,8 @@ impl Recorder {
                 self.totals.failed += 1;
             }
             Completion::Unknown => {
-                // This is Jepsen's word for an unknown outcome.
+                // This is Jepsen's word for an unknown outcome. The line has no end, because the
+                // operation may still take effect after the client gave up.
                 line["type"] = "info".into();
                 self.totals.unknown += 1;
             }

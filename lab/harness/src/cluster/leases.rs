@@ -25,6 +25,8 @@ pub(super) const DIRECTORY: &str = "lease";
 /// The shortest time to live that etcd grants with its default election timeout, in seconds.
 pub(super) const SHORT_TTL: i64 = 2;
 
+/// The most renewals of one lease. The number is arbitrary; a low one lets many leases end in a
+/// run.
 const MOST_RENEWALS: u64 = 3;
 /// The longest pause before a renewal. It is less than half of [`SHORT_TTL`], so a lease usually
 /// survives one failed renewal.
@@ -50,6 +52,7 @@ impl Lease {
         let request = pb::LeaseGrantRequest { id: session.load.unique_number(), ttl };
         let grant = session.send(&request);
         if grant.result.is_err() {
+            // The client will not use this lease, so the grant can be recorded at once.
             session.record(&request, &grant);
             return None;
         }
@@ -93,6 +96,8 @@ fn use_lease(session: &mut Session<'_>, lease: Lease) {
     let attach = pb::PutRequest { lease: lease.id, ..put(&key, lease.id) };
     if let Err(failure) = session.execute(&attach) {
         report_if_lost(session, &lease, &failure);
+        // The put is in the history even though it failed, and nothing but the expiry can delete
+        // its key. So the time to live can be checked.
         lease.record_grant(session);
         return;
     }
@@ -106,6 +111,7 @@ fn use_lease(session: &mut Session<'_>, lease: Lease) {
         renew(session, lease.id, &key);
     }
 
+    // Both ways in which a lease ends are tested equally often.
     let is_left_to_expire = session.rng.chance(0.5);
     if is_left_to_expire {
         lease.record_grant(session);
@@ -131,6 +137,9 @@ fn renew(session: &mut Session<'_>, id: i64, key: &str) {
         let reply = Completion::Ok(json!({ "revision": revision(&response.header) }));
         session.load.history.record(None, renewal.member, renewal.start..read.end, request, reply);
     }
+    // The read is an operation of its own, whatever became of the renewal. If the read failed, the
+    // renewal has no revision and is left out. The checker then demands a shorter life of the
+    // lease, which cannot cause a false violation.
     session.record(&get(key), &read);
 }
 
@@ -139,6 +148,8 @@ fn revoke(session: &mut Session<'_>, lease: Lease, key: &str) {
     let call = session.send(&request);
     if let Err(failure) = &call.result {
         report_if_lost(session, &lease, failure);
+        // The revocation may still take effect and delete the key. It is left out of the history,
+        // and the missing time to live stands in for it.
         lease.record_grant_without_ttl(session);
         return;
     }
@@ -149,7 +160,8 @@ fn revoke(session: &mut Session<'_>, lease: Lease, key: &str) {
 }
 
 /// Reports a lease that the cluster has forgotten too early. The checker cannot find that, because
-/// it ignores failed requests.
+/// it ignores failed requests. Only the time since the grant counts here, and renewals are ignored,
+/// which errs on the side of no report.
 fn report_if_lost(session: &Session<'_>, lease: &Lease, failure: &Failure) {
     if failure.is_missing_lease() && lease.cannot_have_expired_at(session.load.history.now()) {
         session.report(&format!(

@@ -58,7 +58,8 @@ pub(super) fn run(session: &mut Session<'_>) {
 /// Takes the lock and writes under it. Returns whether both succeeded.
 fn lock_and_write(session: &mut Session<'_>, lease: &Lease, key: &str) -> bool {
     let request = v3lockpb::LockRequest { name: DIRECTORY.into(), lease: lease.id };
-    // The lease is not renewed, so waiting for longer than it lives is useless.
+    // The lease is not renewed, so waiting for longer than it lives is useless. The longer of the
+    // two times to live serves for every client.
     let timeout = Duration::from_secs(TTL.unsigned_abs()) * session.load.cluster.timeout_factor;
     let lock: Call<v3lockpb::LockResponse> = session.call(Method::Lock, &request, timeout);
     // Lock is recorded as the put of the contender's key, and a successful put needs its revision.
@@ -102,7 +103,7 @@ fn write_as_holder(session: &mut Session<'_>, lease: &Lease, key: &str) -> Optio
 }
 
 /// Describes the violation of mutual exclusion, if the lock was granted to `own` while an older key
-/// still existed.
+/// still existed. The contenders include `own`, and younger keys are only waiting.
 fn earlier_holder<'a>(
     own: &mvccpb::KeyValue,
     contenders: impl Iterator<Item = &'a mvccpb::KeyValue>,
@@ -126,8 +127,10 @@ fn unlock(session: &mut Session<'_>, lease: &Lease, key: &str) -> bool {
     let request = v3lockpb::UnlockRequest { key: key.to_owned().into() };
     let call: Call<v3lockpb::UnlockResponse> =
         session.call(Method::Unlock, &request, session.timeout());
+    // A failed Unlock may still delete the key. The caller accounts for that without recording it.
     let Ok(response) = &call.result else { return false };
-    // Unlock also succeeds if the key has expired. Recording that as a deletion would be false.
+    // Unlock also succeeds if the key has expired. Recording that as a deletion would be false. Its
+    // response does not say which happened, so only the time can rule out an expiry.
     if !lease.cannot_have_expired_at(call.end) {
         return false;
     }

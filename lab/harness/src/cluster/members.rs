@@ -119,6 +119,8 @@ impl Cluster {
 
     /// Creates one more member, which is to join as a read replica, and returns its number.
     pub(super) fn create_read_replica(&self) -> Result<usize> {
+        // The lock is held while the rig grows, so that no other thread finds a member without a
+        // state.
         let mut states = self.states.lock();
         self.rig.add_member()?.add_flags([READ_REPLICA_FLAG]);
         states.push(MemberState { stage: Stage::Unannounced, ..MemberState::default() });
@@ -144,6 +146,8 @@ impl Cluster {
     }
 
     fn start_member(&self, number: usize, state: &mut MemberState) -> Result<()> {
+        // A kill may end after its victim was replaced. Its restart must not start the successor
+        // before the cluster knows it.
         if state.stage == Stage::Unannounced {
             return Ok(());
         }
@@ -171,6 +175,8 @@ impl Cluster {
                         return Err(crash.into());
                     }
                     Stage::Joining => state.start_at = Some(Instant::now() + JOIN_RETRY),
+                    // A leaving member is expected to exit, and stays down. An unannounced one has
+                    // not been started.
                     Stage::Leaving | Stage::Unannounced => {}
                 }
             }
@@ -211,6 +217,7 @@ impl Cluster {
     /// The lines that a member has logged since the last call, up to [`LOG_READ_BYTES`].
     pub(super) fn new_log_lines(&self, number: usize) -> Vec<String> {
         let mut states = self.states.lock();
+        // A member that has never started has no log yet.
         let Some(log) = &mut states[number].unread_log else { return Vec::new() };
         // `lines` would fail at the first byte that is not UTF-8.
         let lines = log.take(LOG_READ_BYTES).split(b'\n').map_while(Result::ok);

@@ -22,6 +22,7 @@ use super::requests::get;
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longer than the servers' own timeout, so that a slow change is not requested twice.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A member that is down refuses at once, and without a pause the step would spin.
 const PAUSE_BETWEEN_ATTEMPTS: Duration = Duration::from_millis(50);
 
 /// The role in which a new member is added.
@@ -74,6 +75,7 @@ impl MembershipChange<'_> {
         let client = &mut Client::new()?;
         self.cluster.set_stage(self.number, Stage::Leaving);
         self.request_until_listed(client, "removing", Method::MemberRemove, |listed| {
+            // The removal is done once the list no longer has the member.
             listed.map(|member| pb::MemberRemoveRequest { id: member.id })
         })?;
         self.cluster.create_successor(self.number)?;
@@ -108,7 +110,8 @@ impl MembershipChange<'_> {
 
         // Being listed does not show that the member has joined, but serving a read does; the key
         // does not matter. Until then the member may still exit. From the stage `Established` on,
-        // an exit counts as a crash.
+        // an exit counts as a crash. This step asks the new member itself, so it ignores the other
+        // member that `repeat` offers.
         self.repeat("reading from", |_| {
             let timeout = READ_TIMEOUT * cluster.timeout_factor;
             let endpoint = cluster.endpoint(number);
@@ -137,13 +140,15 @@ impl MembershipChange<'_> {
             let entry = members.iter().find(|member| member.peer_urls.contains(&url));
             let Some(request) = needed_request(entry) else { return Ok(Progress::Done) };
             let timeout = CHANGE_TIMEOUT * self.cluster.timeout_factor;
+            // `()` ignores the content of the response, because only the next list counts.
             client.call::<()>(self.cluster.endpoint(other), method, &request, timeout)?;
             Ok(Progress::Requested)
         })
     }
 
     /// Calls `attempt` until it is done. It gets the numbers of the other members in turn, because
-    /// any of them may be down or cut off.
+    /// any of them may be down or cut off. The changing member is left out: it is being removed, or
+    /// may not have started yet.
     fn repeat(
         &self,
         step: &str,

@@ -45,7 +45,8 @@ use crate::subject::{Subject, Trial};
 /// How long a fault lasts on average, by default: just long enough for an election on loopback.
 const DEFAULT_FAULT_DURATION: Duration = Duration::from_millis(2500);
 
-/// How many members of parallel runs share a CPU core by default.
+/// How many members of parallel runs share a CPU core by default. More would finish a campaign
+/// sooner, but a member that waits for the CPU causes timeouts that no fault explains.
 const MEMBERS_PER_CORE: usize = 3;
 
 /// The flags of a test of real members.
@@ -127,13 +128,15 @@ impl Subject for ClusterTest {
         let spacing: u32 = if kinds.len() > 1 { 2 } else { 1 };
         let mut schedule = Schedule::draw(seed, kinds, interval * spacing, time_limit);
         for fault in &mut schedule.0 {
-            // The text of a schedule has only whole milliseconds.
+            // The text of a schedule has only whole milliseconds. Without rounding, a replay from
+            // that text would have other durations.
             fault.duration = Duration::from_millis((fault.duration / spacing).as_millis() as u64);
         }
         schedule
     }
 
     fn jobs(&self, cores: usize) -> usize {
+        // A cluster that is too large for this machine still gets one run at a time.
         (MEMBERS_PER_CORE * cores / self.members).max(1)
     }
 

@@ -65,7 +65,7 @@ impl<'a> Nemesis<'a> {
         let Load { cluster, history, .. } = self.load;
         let rng = &mut fault.rng(self.seed);
         let (member, reason) = self.aim(fault, rng);
-        // Members are replaced one at a time, whatever the aim.
+        // Members are replaced one at a time, whatever the aim, so that a quorum remains.
         let hits_all = fault.aim == Aim::All && fault.kind != FaultKind::Members;
         let members = if hits_all { 0..cluster.size() } else { member..member + 1 };
         let target = if hits_all {
@@ -77,6 +77,8 @@ impl<'a> Nemesis<'a> {
         let from = history.now();
         let errors_before = history.errors();
         let effect = match fault.kind {
+            // A partition needs one member to cut around, even with the aim `all`. That member is
+            // then random.
             FaultKind::Partition => self.partition(position, fault, member, rng),
             FaultKind::Kill => self.kill(members, from, fault.duration)?,
             FaultKind::Pause => self.pause(members, fault.duration),
@@ -124,7 +126,8 @@ impl<'a> Nemesis<'a> {
     }
 
     /// Kills those of `members` that run, and restarts them after `duration`. `from` is the start
-    /// of the fault.
+    /// of the fault. A member that is down already is left to the fault or the change that stopped
+    /// it.
     fn kill(
         &self,
         members: Range<usize>,
@@ -164,6 +167,8 @@ impl<'a> Nemesis<'a> {
         }
         self.load.sleep(duration);
         for &member in &paused {
+            // Unlike a restart, this is harmless after the run was stopped: it does nothing to a
+            // member that was killed.
             rig.member(member).resume();
         }
         effect_on_members("paused", &paused)
@@ -242,6 +247,8 @@ impl<'a> Nemesis<'a> {
                 let role = join_as.name();
                 Ok(Some(format!("replaced it with {successor}, which joined as a {role}")))
             }
+            // Stopping the run cancels the change. That is no error of its own, and must not hide
+            // the reason for the stop.
             Err(_) if self.load.is_stopped() => Ok(Some(format!("not completed ({last_step})"))),
             Err(error) => Err(error),
         }

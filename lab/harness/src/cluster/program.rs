@@ -44,6 +44,7 @@ pub(super) fn identify(path: &Path, flags: &[String]) -> Result<Program> {
     }
     // PBFT's members sign their messages, so the rig must create keys for them.
     program.needs_keys = joined(flags).contains("-protocol=pbft");
+    // The user's flags come last, so that they override the one for etcd above.
     Ok(program.with_flags(flags))
 }
 
@@ -53,6 +54,7 @@ pub(super) fn has_learners(flags: &[String]) -> bool {
     let flags = joined(flags);
     // If the flag is repeated, the last one counts.
     let Some((_, chosen)) = flags.rsplit_once("-protocol=") else { return true };
+    // `chosen` also has all later flags, so only its start is compared.
     ["raft", "multipaxos", "primary-backup"].iter().any(|name| chosen.starts_with(name))
 }
 

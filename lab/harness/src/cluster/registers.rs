@@ -32,9 +32,12 @@ pub(super) fn run(session: &mut Session<'_>) {
         read_from_one_member(session, member);
         return;
     }
+    // At first no key exists, and the mod revision of a missing key is 0.
     let mut known_revisions = [0; KEYS];
     while session.next_round() {
         let number = session.rng.below(KEYS as u64) as usize;
+        // A failure is in the history already, and tells the client nothing new. A known revision
+        // that is out of date only makes a later comparison fail.
         if let Ok(revision) = operate(session, number, known_revisions[number]) {
             known_revisions[number] = revision;
             session.complete_round();
@@ -57,8 +60,9 @@ fn read_from_one_member(session: &mut Session<'_>, member: usize) {
     }
 }
 
-/// Executes a random operation on the key with this number, and returns the key's mod revision
-/// after it. `known_revision` is the mod revision that this client saw last.
+/// Executes a random operation on the key with this number, and returns the revision to expect in
+/// the key's next comparison. `known_revision` is the result of this client's last successful
+/// operation on the key.
 fn operate(session: &mut Session<'_>, number: usize, known_revision: i64) -> Result<i64, Failure> {
     let name = key(number);
     let value = session.load.unique_number();
@@ -95,7 +99,8 @@ fn operate(session: &mut Session<'_>, number: usize, known_revision: i64) -> Res
 }
 
 /// Executes a transaction that changes a key or else reads it. Returns the revision of the change,
-/// or the mod revision that was read.
+/// or the mod revision that was read. A deleted key has the mod revision 0, not that of the change,
+/// so after a deletion the client's next comparison fails and reads the right revision.
 fn transact(session: &mut Session<'_>, transaction: &TxnRequest) -> Result<i64, Failure> {
     let response = session.execute(transaction)?;
     if response.succeeded {

@@ -44,6 +44,7 @@ pub(super) fn delete(key: &str) -> pb::DeleteRangeRequest {
 }
 
 /// The condition that the key was last written at this revision. With 0, the key must not exist.
+/// The relation is left at its default, which is equality.
 pub(super) fn modified_at(key: &str, revision: i64) -> pb::Compare {
     pb::Compare {
         key: bytes(key),
@@ -80,7 +81,8 @@ pub(super) fn pairs_read(response: &pb::TxnResponse) -> impl Iterator<Item = &mv
     })
 }
 
-/// The store's revision in a response; 0 if the header is missing.
+/// The store's revision in a response. It is 0 if the header is missing, which the checker takes as
+/// not recorded.
 pub(super) fn revision(header: &Option<pb::ResponseHeader>) -> i64 {
     header.as_ref().map_or(0, |header| header.revision)
 }
@@ -120,6 +122,7 @@ impl Request for pb::RangeRequest {
     type Response = pb::RangeResponse;
 
     fn describe(&self) -> Value {
+        // In etcd an empty end means a single key, which the history writes without `end`.
         if self.range_end.is_empty() {
             json!({ "range": { "key": text(&self.key) } })
         } else {
@@ -150,6 +153,7 @@ impl Request for pb::DeleteRangeRequest {
     type Response = pb::DeleteRangeResponse;
 
     fn describe(&self) -> Value {
+        // Unlike reads, the workloads' deletions never have a range.
         json!({ "delete": { "key": text(&self.key) } })
     }
 

@@ -86,7 +86,8 @@ pub(super) fn run(test: &ClusterTest, trial: &Trial) -> Result<Outcome> {
     let mut faults = nemesis.injected.into_inner();
     let mut downtimes = nemesis.downtimes.into_inner();
     let (totals, mut events) = load.history.finish().with_context(cannot_write)?;
-    // The faults were recorded in the order of their ends.
+    // The faults were recorded in the order of their ends, but the report and the page need them in
+    // the order of their starts.
     faults.sort_by_key(|fault| fault.from);
     downtimes.sort_by_key(|(_, from, _)| *from);
     for (member, from, to) in downtimes {
@@ -166,7 +167,8 @@ fn worst_verdict(
     }
     let checked = verdict::check(history, directory, workloads)?;
     match breakdown {
-        // A wrong result matters more than a stall, and may have caused it.
+        // A wrong result matters more than a stall, and may have caused it. But a stall is a
+        // certain failure, so it matters more than an unknown verdict.
         Some(Breakdown::Stall(stall)) if !checked.is_invalid() => Ok(stall),
         _ => Ok(checked),
     }
@@ -184,6 +186,7 @@ fn wait_until_serving(cluster: &Cluster, client: &mut Client) -> Result<()> {
         {
             ensure!(!interrupted(), "interrupted");
             cluster.supervise().context("the cluster did not start")?;
+            // Waiting cannot help if the protocol has no linearizable reads.
             if let Some(reason) = failure.unsupported() {
                 bail!(
                     "the test needs linearizable reads ({reason}); `synod agreement --real` tests weaker levels"
@@ -217,6 +220,9 @@ fn choose_workloads(
     if let Err(failure) = probe
         && let Some(reason) = failure.unsupported()
     {
+        // A workload that the user has named must not be dropped silently. Default workloads are
+        // dropped with a warning. A user who named only other workloads loses nothing, and gets no
+        // warning.
         let asks_for_leases = test.workloads.iter().any(|workload| workload.needs_leases());
         ensure!(!asks_for_leases, "cannot test leases and locks ({reason})");
         if uses_default {
@@ -321,6 +327,9 @@ impl<'a> ClusterRun<'a> {
         // The main thread's own client, for the requests that check the recovery. It has no rounds
         // either.
         let session = &mut sessions.create(Workload::Register, Duration::ZERO)?;
+        // The order matters. The clients must have ended before their leases can all expire, and
+        // the leases must have expired before the last write, so that the watchers see those
+        // deletions.
         self.await_members(session)?;
         self.await_clients(&clients)?;
         self.await_expiry_of_leases(session)?;
@@ -395,7 +404,9 @@ impl<'a> ClusterRun<'a> {
         format!("a membership change has not completed ({step})\n{log}")
     }
 
-    /// Waits until every member serves the registers, and lists exactly the members that run.
+    /// Waits until every member serves the registers, and lists exactly the members that run. The
+    /// lists are sorted, because their order has no meaning. A difference means that a membership
+    /// change was lost or has left a member behind.
     fn await_members(self, session: &mut Session<'_>) -> Result<()> {
         let cluster = self.load.cluster;
         let mut peer_urls: Vec<String> =
@@ -420,6 +431,7 @@ impl<'a> ClusterRun<'a> {
 
     /// Waits until the keys of all leases are gone. The clients have ended, so nobody renews them.
     fn await_expiry_of_leases(self, session: &mut Session<'_>) -> Result<()> {
+        // The directory of a workload that did not run is empty, and passes at once.
         for directory in [leases::DIRECTORY, locks::DIRECTORY] {
             self.retry(|| {
                 let response = session
@@ -454,7 +466,7 @@ impl<'a> ClusterRun<'a> {
     }
 
     /// Repeats a step of the recovery until it succeeds. If that takes too long, its last error
-    /// becomes a [`Stall`].
+    /// becomes a [`Stall`]. Each step gets the whole limit, counted from its own start.
     fn retry<T>(self, mut step: impl FnMut() -> Result<T, String>) -> Result<T> {
         let began = Instant::now();
         let limit = recovery_limit(self.load.cluster);

@@ -37,6 +37,7 @@ const TIMEOUT_AFTER_FAULTS: Duration = Duration::from_secs(5);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(10);
 
 /// The chance that a client moves to a random member before a round, although nothing has failed.
+/// Without such moves, a client would rarely read from one member what it wrote through another.
 const SWITCH_CHANCE: f64 = 0.05;
 
 /// How often a sleeping thread checks whether the faults are over.
@@ -113,6 +114,8 @@ impl<'a> Load<'a> {
         let mut member = self.last_acknowledger.lock();
         while self.history.now() < deadline && !self.faults_are_over() {
             let wait = self.put_acknowledged.wait_for(&mut member, ACKNOWLEDGEMENT_WAIT_STEP);
+            // Only a signal means a new acknowledgement. After a timeout, `member` is that of an
+            // old put.
             if !wait.timed_out() {
                 return Some(*member);
             }
@@ -179,7 +182,8 @@ impl<'a> Session<'a> {
     }
 
     /// Waits for the next round, and returns whether there is one. After the time limit, rounds
-    /// continue until one succeeds.
+    /// continue until one succeeds. They follow each other without a pause then, because `sleep`
+    /// returns at once.
     pub(super) fn next_round(&mut self) -> bool {
         if self.has_recovered {
             return false;
@@ -254,7 +258,8 @@ impl<'a> Session<'a> {
     pub(super) fn record<R: Request>(&self, request: &R, call: &Call<R::Response>) {
         let completion = match &call.result {
             Ok(response) => Completion::Ok(R::describe_response(response)),
-            // A read has no effect, whatever became of it.
+            // A read has no effect, whatever became of it. It can therefore count as failed, which
+            // spares the checker an operation of unknown outcome.
             Err(_) if R::METHOD == Method::Range => Completion::Failed,
             Err(failure) => Completion::of_write(failure),
         };

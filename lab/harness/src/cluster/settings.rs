@@ -12,9 +12,11 @@ use super::Args;
 use super::program::{has_learners, identify};
 use crate::args::{Common, Concurrency};
 
+// Each member is a process on this machine.
 /// The most members in a run of `synod test --cluster`.
 const CLUSTER_MEMBERS_MAX: usize = 15;
 
+// With the other clients, this must stay below `SINGLE_PROCESSES_ABOVE` in `history`.
 /// The most register clients in a run of `synod test --cluster`; each is a thread.
 const CLUSTER_CLIENTS_MAX: usize = 200;
 
@@ -56,7 +58,8 @@ impl Workload {
         matches!(self, Workload::Lease | Workload::Lock)
     }
 
-    /// Parses names separated by commas. The result is sorted, and has no workload twice.
+    /// Parses names separated by commas. The result is sorted, and has no workload twice. Empty
+    /// names are skipped, so an empty text gives an empty list, which stands for the default.
     pub(super) fn parse_list(text: &str) -> Result<Vec<Workload>> {
         let mut workloads = Vec::new();
         for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
@@ -112,6 +115,7 @@ impl ClusterTest {
             "--node-count {voters}: the limit with --cluster is {CLUSTER_MEMBERS_MAX}"
         );
         let read_replicas = args.read_replicas.unwrap_or(0);
+        // The parser does not bound `--read-replicas`, so the sum could overflow.
         let members = voters.saturating_add(read_replicas);
         ensure!(
             members <= CLUSTER_MEMBERS_MAX,

@@ -30,6 +30,7 @@ pub(super) fn check(
     // learns which timed-out writes took effect. If it ran first, it would blame a wrong event on
     // the operations.
     for finding in watch::check(&recording.history) {
+        // These findings are never unknown, so all others hold.
         if let Finding::Violated(evidence) = finding.verdict {
             return Ok(violation(finding.guarantee, &evidence.reason));
         }

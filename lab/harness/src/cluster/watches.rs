@@ -72,9 +72,15 @@ fn watch(session: &mut Session<'_>, start_revision: i64, reached: &AtomicI64) {
 
     let mut responses = Vec::new();
     let on_response = |response: pb::WatchResponse| {
+        // The member has ended the watch. The checker judges only what was delivered, and no
+        // guarantee forbids a cancellation, so it is not recorded: having no events, it would be
+        // taken for a progress response. The next stream resumes. If the member cancels every
+        // stream, the watcher never catches up, and the recovery fails.
         if response.canceled {
             return ControlFlow::Break(());
         }
+        // Only events advance `reached`. If a progress response did, a wrong one would make the
+        // next stream skip events. A stream that started in the past must not lower `reached`.
         if let Some(last) = response.events.last().and_then(|event| event.kv.as_ref()) {
             reached.fetch_max(last.mod_revision, Relaxed);
         }
@@ -117,6 +123,7 @@ async fn request_progress(
             return;
         }
         tokio::time::sleep(TICK).await;
+        // Sending fails only if the stream has ended, and then no progress is needed.
         let _ = requests.send(request(RequestUnion::ProgressRequest(Default::default())));
     }
 }
@@ -135,7 +142,8 @@ fn describe_response(response: &pb::WatchResponse, received: Duration) -> Value 
     })
 }
 
-/// An event for the history; `None` if it lacks its key.
+/// An event for the history; `None` if it lacks its key. A correct member never sends such an
+/// event. It cannot be described, so to the checker its change is missing.
 fn describe_event(event: &mvccpb::Event) -> Option<Value> {
     let pair = event.kv.as_ref()?;
     let is_put = event.r#type() == EventType::Put;
@@ -145,6 +153,8 @@ fn describe_event(event: &mvccpb::Event) -> Option<Value> {
         "revision": pair.mod_revision,
         "previous": event.prev_kv.as_ref().map(describe_pair),
     });
+    // A deletion has no value and creates nothing. A put has created its key if the key has no
+    // older revision.
     if is_put {
         described["value"] = text(&pair.value).into();
         described["created"] = (pair.create_revision == pair.mod_revision).into();
