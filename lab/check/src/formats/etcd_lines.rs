@@ -36,11 +36,7 @@ pub(super) fn request(builder: &mut Builder, form: &Form<'_>) -> Result<Request,
         "range" => Request::Range(range(builder, body)?),
         "put" => Request::Put(put(builder, body)?),
         "delete" => Request::Delete(delete(builder, body)?),
-        "txn" => Request::Txn(Txn {
-            compares: array(builder, body, "compare", compare)?,
-            then: array(builder, body, "then", txn_op)?,
-            otherwise: array(builder, body, "else", txn_op)?,
-        }),
+        "txn" => Request::Txn(txn(builder, body)?),
         "lease_grant" => {
             Request::LeaseGrant { id: number(body, "id", 0)?, ttl: number(body, "ttl", 0)? }
         }
@@ -73,7 +69,17 @@ fn put(builder: &mut Builder, object: &Form<'_>) -> Result<Put, Malformed> {
 }
 
 fn delete(builder: &mut Builder, object: &Form<'_>) -> Result<DeleteRange, Malformed> {
+    fields::check(&fields::DELETE, object)?;
     Ok(DeleteRange { key: key(builder, object)?, end: range_end(builder, object) })
+}
+
+fn txn(builder: &mut Builder, object: &Form<'_>) -> Result<Txn, Malformed> {
+    fields::check(&fields::TXN, object)?;
+    Ok(Txn {
+        compares: array(builder, object, "compare", compare)?,
+        then: array(builder, object, "then", txn_op)?,
+        otherwise: array(builder, object, "else", txn_op)?,
+    })
 }
 
 /// One operation in the `then` or the `else` of a transaction.

@@ -64,7 +64,9 @@ pub(super) const HEADER: Schema = Schema {
 };
 
 // The parts of requests to etcd's store, and of its replies. A part without a schema here, such as
-// a delete or a watch, is not checked for misspelt fields.
+// a watch, is not checked for misspelt fields.
+pub(super) const DELETE: Schema = Schema::new(&["key", "end"]);
+pub(super) const TXN: Schema = Schema::new(&["compare", "then", "else"]);
 pub(super) const RANGE: Schema = Schema::new(&["key", "end", "revision", "limit", "serializable"]);
 pub(super) const PUT: Schema = Schema::new(&["key", "value", "lease"]);
 pub(super) const COMPARE: Schema = Schema::new(&["key", "target", "result", "to"]);

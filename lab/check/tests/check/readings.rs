@@ -198,6 +198,13 @@ fn misspelt_fields_are_refused_by_name() {
     assert!(read(etcd).expect_err("a reply").expected.contains("\"reply\""));
     let revision = etcd.replace("repyl", "reply").replace("revision", "revison");
     assert!(read(&revision).expect_err("a revision").expected.contains("\"revision\""));
+    for (request, meant) in [
+        (r#"{"delete":{"key":"a","edn":"z"}}"#, "\"end\""),
+        (r#"{"txn":{"compares":[]}}"#, "\"compare\""),
+    ] {
+        let line = format!(r#"{{"process":1,"start":5,"request":{request}}}"#);
+        assert!(read(&line).expect_err(request).expected.contains(meant));
+    }
     let event = "{:proces 0, :type :invoke, :f :read, :value nil}";
     assert!(read(event).expect_err("a process").expected.contains("\"process\""));
 }
