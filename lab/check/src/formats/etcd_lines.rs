@@ -221,8 +221,8 @@ fn watch_response(
     let kind = if is_progress { ResponseKind::Progress } else { ResponseKind::Events };
     let events = array(builder, object, "events", watch_event)?;
     let revision = number(object, "revision", 0)?;
-    // Only the check for leases that expire too early uses the time, so a response may lack it. The
-    // 0 is no marker: that check takes such a response as received at time 0.
+    // Only the check for leases that expire too early uses the time, so a response may lack it.
+    // That check skips a response with the time 0.
     let time = match object.get_some("time") {
         Some(time) => time_scale.ticks(time, "time")?,
         None => 0,

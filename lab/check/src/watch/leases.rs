@@ -202,6 +202,10 @@ fn deletions_by_lease(history: &History) -> BTreeMap<(i64, i64), Deletion> {
     let mut deletions: BTreeMap<(i64, i64), Deletion> = BTreeMap::new();
     let Some(owners) = Owners::of(history) else { return deletions };
     for response in history.watches.iter().flat_map(|stream| &stream.responses) {
+        // The time was not recorded, so nothing shows that the deletion came early.
+        if response.time == 0 {
+            continue;
+        }
         for event in response.events.iter().filter(|event| event.change == Change::Delete) {
             let Some(lease) = owners.sole_lease(event.key) else { continue };
             let deletion = Deletion {
@@ -360,6 +364,18 @@ mod tests {
         let txn = Txn { compares: [].into(), then: [delete].into(), otherwise: [].into() };
         history.operations.push(answered(Request::Txn(txn), 20));
         assert_eq!(check(&history).decided(), Some(true));
+    }
+
+    #[test]
+    fn a_deletion_without_a_time_is_no_early_expiry() {
+        let mut history = History::empty("leases", "test", ModelKind::Etcd);
+        let key = Key(history.keys.intern(Datum::text("a")));
+        history.operations = vec![
+            answered(Request::LeaseGrant { id: 7, ttl: 60 }, 0),
+            answered(Request::Put(Put { key, value: Value::NIL, lease: 7 }), 10),
+        ];
+        history.watches = vec![watch_of_deletion(key, 0)];
+        assert_ne!(check(&history).decided(), Some(false));
     }
 
     fn at_revision(revision: i64, mut operation: Operation) -> Operation {
