@@ -112,8 +112,8 @@ impl Phrase<'_> {
             (Call::Transfer(transfer), _) => format!(
                 "transferred {} from {} to {}",
                 transfer.amount,
-                history.key(transfer.from),
-                history.key(transfer.to)
+                bare_key(history, transfer.from),
+                bare_key(history, transfer.to)
             ),
             // Prefer the accesses of the reply, whose reads have their values.
             (Call::Txn(_), Some(Reply::Txn(accesses))) | (Call::Txn(accesses), _) => {
@@ -227,6 +227,13 @@ pub fn key(history: &History, key: Key) -> String {
     }
 }
 
+/// A key as the input names it, without quotes. Control characters are still escaped, because a
+/// terminal would obey them.
+fn bare_key(history: &History, key: Key) -> String {
+    let name = history.key(key).to_string();
+    if name.contains(char::is_control) { name.escape_debug().to_string() } else { name }
+}
+
 fn is_plain_name(text: &str) -> bool {
     !matches!(text, "" | "nil" | "true" | "false")
         && text.parse::<i64>().is_err()
@@ -287,7 +294,7 @@ fn spell_reply(history: &History, reply: &Reply) -> String {
             let shown: Vec<String> = balances
                 .iter()
                 .take(MEMBERS_SHOWN)
-                .map(|(account, amount)| format!("{}: {amount}", history.key(*account)))
+                .map(|(account, amount)| format!("{}: {amount}", bare_key(history, *account)))
                 .collect();
             clip(&format!("{{{}}}", shown.join(", ")))
         }
@@ -331,12 +338,12 @@ fn spell_etcd(history: &History, request: &Request, reply: Option<&Reply>) -> St
     let action = match request {
         Request::Range(range) => {
             let found = reply.map(|reply| spell_range_result(history, &reply.body));
-            format!("read {}{}", history.key(range.key), found.unwrap_or_default())
+            format!("read {}{}", bare_key(history, range.key), found.unwrap_or_default())
         }
         Request::Put(put) => {
-            format!("wrote {}={}", history.key(put.key), value(history, put.value))
+            format!("wrote {}={}", bare_key(history, put.key), value(history, put.value))
         }
-        Request::Delete(delete) => format!("deleted {}", history.key(delete.key)),
+        Request::Delete(delete) => format!("deleted {}", bare_key(history, delete.key)),
         Request::Txn(txn) => {
             format!("did a transaction of {} operations", txn.then.len() + txn.otherwise.len())
         }
@@ -422,4 +429,17 @@ fn clip(text: &str) -> String {
     let head: String = text.chars().take(head_length).collect();
     let tail = text.char_indices().rev().nth(tail_length - 1).map_or("", |(at, _)| &text[at..]);
     format!("{head}…{tail}")
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::formats::{Options, read_all};
+
+    #[test]
+    fn control_characters_in_a_key_of_etcd_are_escaped() {
+        let text = r#"{"process":1,"start":5,"request":{"delete":{"key":"\u001b[2J"}}}"#;
+        let history = read_all(text.as_bytes(), "escape", &Options::default()).unwrap().remove(0);
+        let sentence = super::did(&history, &history.operations[0]);
+        assert!(sentence.contains("[2J") && !sentence.contains('\u{1b}'), "{sentence:?}");
+    }
 }
