@@ -121,6 +121,15 @@ impl Picture {
         self.base = last;
         self.cells = self.cells.split_off(&(last + 1, MAIN_BRANCH));
     }
+
+    /// Like `compact_to`, for a log whose entries build on each other. If the entry at `last` has
+    /// another mark than the snapshot, the log conflicts with it, and the later entries go too.
+    pub(crate) fn rebase(&mut self, last: u64, mark: &str) {
+        if self.cells.get(&(last, MAIN_BRANCH)).is_some_and(|cell| cell.mark != mark) {
+            self.truncate_from(last);
+        }
+        self.compact_to(last);
+    }
 }
 
 /// The text of a cell that holds a batch, such as `x=1 y=2`.
@@ -155,4 +164,21 @@ pub(crate) fn members_text(members: &Members) -> String {
         }
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Picture;
+
+    #[test]
+    fn a_conflicting_snapshot_removes_the_later_entries() {
+        for (mark, left) in [("t1", 2), ("t2", 0)] {
+            let mut picture = Picture::default();
+            for at in 1..=5 {
+                picture.put(at, "t1".to_owned(), String::new());
+            }
+            picture.rebase(3, mark);
+            assert_eq!((picture.base, picture.cells.len()), (3, left));
+        }
+    }
 }

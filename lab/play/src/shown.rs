@@ -52,7 +52,9 @@ impl Shown for Simulated<Raft> {
             raft::Record::Entry { at, entry } => {
                 replace_tail(picture, *at, format!("{:?}", entry.term), &entry.body);
             }
-            raft::Record::SnapshotBase { last, .. } => picture.compact_to(last.index.0),
+            raft::Record::SnapshotBase { last, .. } => {
+                picture.rebase(last.index.0, &format!("{:?}", last.term));
+            }
             raft::Record::Life(_) => {}
         }
     }
@@ -197,7 +199,7 @@ impl Shown for Simulated<PrimaryBackup> {
                 picture.promise = format!("promised {ballot:?} for the next view")
             }
             backup::Record::Accepted { next, .. } => picture.promise = format!("accepted {next:?}"),
-            backup::Record::Base(last) => picture.compact_to(last.index.0),
+            backup::Record::Base(last) => picture.rebase(last.index.0, &format!("{:?}", last.view)),
             backup::Record::Entry { at, entry } => {
                 replace_tail(picture, *at, format!("{:?}", entry.view), &entry.body);
             }
