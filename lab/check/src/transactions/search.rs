@@ -77,6 +77,9 @@ struct Search<'a, 'b> {
     reasons: Vec<Reason>,
     /// How many choices were made, including those that were undone.
     choices: usize,
+    /// How many faults were repaired. The number of edges does not show a repair, because a
+    /// backjump may remove as many as it adds.
+    repairs: usize,
     /// The step count at which the budget is checked next.
     next_budget_check: u64,
 }
@@ -109,6 +112,7 @@ pub(super) fn search(
         order,
         reasons: Vec::new(),
         choices: 0,
+        repairs: 0,
         next_budget_check: STEPS_BETWEEN_LOOKS,
     };
     match search.run() {
@@ -164,10 +168,11 @@ impl Search<'_, '_> {
         let mut pending = PendingKeys::all(self.facts.keys);
         let mut writer_index = vec![0u32; self.facts.len()];
         while let Some(key) = pending.pop() {
-            let edges_before = self.order.added_edges();
+            let repairs_before = self.repairs;
             self.repair_key(key, &mut writer_index)?;
             // The pass sorted the writers before its repairs, so it may have overlooked a fault.
-            if self.order.added_edges() != edges_before {
+            // And a repair that backjumped has added another fault's edge, and left its own fault.
+            if self.repairs != repairs_before {
                 pending.push(key);
             }
             // A transaction that moved may now cause a fault at any key that it accesses.
@@ -273,6 +278,7 @@ impl Search<'_, '_> {
         transactions: [u32; 3],
     ) -> Result<(), Stop> {
         self.check_budget()?;
+        self.repairs += 1;
         match self.order.add(preferred.0, preferred.1) {
             Ok(()) => {
                 self.choices += 1;

@@ -310,3 +310,26 @@ fn the_right_version_does_not_excuse_a_wrong_value() {
     assert_eq!(causal("[1 5]"), Some(true));
     assert_eq!(causal("[1 6]"), Some(false));
 }
+
+/// The reads force the processes 8, 9 and 13 into a cycle. The search meets it in a repair that
+/// undoes one edge and adds another, and must then look at that key again.
+#[test]
+fn a_fault_that_caused_a_backjump_is_still_repaired() {
+    let text = r#"
+{"process":0,"f":"txn","value":[["w","k00",1]],"start":0,"end":1}
+{"process":1,"f":"txn","value":[["w","k01",2]],"start":2,"end":3}
+{"process":2,"f":"txn","value":[["w","k02",3],["w","k03",3]],"start":4,"end":5}
+{"process":3,"f":"txn","value":[["r","k03",3],["r","k00",1],["w","k04",4],["w","k05",4]],"start":6,"end":7}
+{"process":4,"f":"txn","value":[["w","k06",5]],"start":8,"end":9}
+{"process":6,"f":"txn","value":[["w","k01",7],["w","k07",7]],"start":12,"end":13}
+{"process":7,"f":"txn","value":[["r","k06",5],["w","k08",8],["w","k09",8],["w","k10",8]],"start":14,"end":15}
+{"process":8,"f":"txn","value":[["r","k02",3],["r","k01",2],["w","k08",9],["w","k11",9]],"start":16,"end":17}
+{"process":9,"f":"txn","value":[["r","k04",4],["r","k09",8],["r","k07",7],["w","k02",10]],"start":18,"end":19}
+{"process":11,"f":"txn","value":[["r","k08",9]],"start":22,"end":23}
+{"process":12,"f":"txn","value":[["w","k12",13]],"start":24,"end":25}
+{"process":13,"f":"txn","value":[["r","k05",4],["w","k11",14],["w","k04",14],["w","k13",14]],"start":26,"end":27}
+{"process":14,"f":"txn","value":[["r","k11",9],["r","k10",8],["r","k13",14]],"start":28,"end":29}
+{"process":15,"f":"txn","value":[["r","k12",13]],"start":30,"end":31}
+"#;
+    assert_eq!(holds(&reports(text, "backjump")[0], Level::Serializable), Some(false));
+}
