@@ -166,7 +166,8 @@ fn forced_start(profile: Profile) -> String {
     cluster.members[0].start_with("--force-new-cluster");
     let error = refusal(&cluster.members[0]);
     put(&cluster, 1, "after");
-    error
+    // A last sentence names a peer with newer data, if the kill has left this member behind.
+    error.split(". The member at").next().expect("a first part").to_owned()
 }
 
 /// One member is restored alone, and another starts empty with its first flags.
