@@ -41,9 +41,8 @@ fn members_switch_to_their_second_network() {
     }
     // On a busy machine, a connection may time out before the other address overtakes it. It is
     // then dialled again, which does not count as a switch.
-    let switches =
-        cluster.members().map(|member| sum(&member, "synod_peer_address_switches_total"));
-    assert!(switches.max() > Some(0));
+    let switches = "synod_peer_address_switches_total";
+    assert!(cluster.members().iter().any(|member| sum(member, switches) > 0));
 }
 
 /// A member whose connections have all closed is isolated only after the election timeout, if that
