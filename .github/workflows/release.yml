@@ -60,7 +60,7 @@ jobs:
       # The runner's own C library is newer than the one that the Debian package depends on.
       - name: Compile on Debian 12
         run: |
-          docker run --rm --user "$(id -u):$(id -g)" --volume "$PWD:/source" --workdir /source "rust:$RUST-bookworm" packages/compile
+          docker run --rm --user "$(id -u):$(id -g)" --volume "$PWD:/source" --workdir /source "rust:$RUST-bookworm" packages/compile --guided
       - run: packages/tests/readme target/dist/programs/static
       - uses: mamba-org/setup-micromamba@v2
         with:
