@@ -37,10 +37,12 @@ pub(crate) struct Frame {
     pub(crate) nodes: Vec<ReplicaView>,
     #[serde(flatten)]
     pub(crate) network: Network,
-    /// The latest falsified messages, newest first.
+    /// The latest falsified messages, newest first. The page lists them in this order and does not
+    /// scroll the list, so the newest must be at the top to be seen.
     #[serde(rename = "told")]
     pub(crate) lies: Vec<Lie>,
-    /// The latest requests of clients, oldest first.
+    /// The latest requests of clients, oldest first, so that a read appears below the writes before
+    /// it. The page scrolls this list to its end, which keeps the newest request in view.
     pub(crate) requests: Vec<Request>,
 }
 

@@ -63,8 +63,9 @@ pub(super) const HEADER: Schema = Schema {
     synonyms: SYNONYMS,
 };
 
-// The parts of requests to etcd's store, and of its replies. A part without a schema here, such as
-// a watch, is not checked for misspelt fields.
+// The parts of requests to etcd's store, and of its replies. Watches, leases and compactions have
+// no schema, so a misspelt field in them counts as missing. That is a gap in this check, and not a
+// rule of the format: nothing about those parts needs an exemption.
 pub(super) const DELETE: Schema = Schema::new(&["key", "end"]);
 pub(super) const TXN: Schema = Schema::new(&["compare", "then", "else"]);
 pub(super) const RANGE: Schema = Schema::new(&["key", "end", "revision", "limit", "serializable"]);
@@ -74,8 +75,12 @@ pub(super) const PAIR: Schema = Schema::new(&["key", "value", "create", "mod", "
 pub(super) const REPLY: Schema =
     Schema::new(&["revision", "pairs", "count", "deleted", "succeeded", "replies", "error"]);
 
-/// An invocation or a completion in Jepsen's format. It has fewer synonyms than our own format, so
-/// fields such as `client` or `thread` are skipped here as unrelated.
+/// An invocation or a completion in Jepsen's format.
+///
+/// Most of `SYNONYMS` stand for fields that an event does not have, such as `start` and `end`.
+/// Which of the rest are listed here is a judgement. Without synonyms for `process`, a field such
+/// as `client` is skipped as unrelated. That cannot pair the wrong events: `process` is optional,
+/// but a history without it is refused as soon as two of its operations overlap.
 pub(super) const EVENT: Schema = Schema {
     names: &["process", "type", "f", "value", "key", "time", "index"],
     synonyms: &[

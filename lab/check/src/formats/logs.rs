@@ -102,7 +102,8 @@ pub(super) fn call(
     }
     let steps = match raw {
         RawValue::Steps(steps) => steps.into_vec(),
-        // A `poll` may be invoked without a value.
+        // A `poll` may be invoked without a value. Its function is `Dequeue`, because queues use
+        // the same name.
         raw if raw.is_nil() && function == Function::Dequeue => Vec::new(),
         _ => return Err(EXPECTED.into()),
     };
@@ -127,6 +128,12 @@ fn assignment_call(builder: &mut Builder, raw: RawValue) -> Result<Call, Expecte
 
 /// Converts a completion. Returns a corrected call, which replaces the call of the invocation and
 /// has the messages that the completion names, and a reply whose values are records.
+///
+/// The call needs correcting in formats that have one value for a whole operation, such as our JSON
+/// lines. There, `call` is given the completed step `[:send key [offset message]]` too, and takes
+/// the whole pair for the message. A poll of the real message would then seem to return something
+/// that nobody sent. Only a completion is known to have the pair, so its message is used. A
+/// separate invocation normally names the same message, and is replaced without a comparison.
 pub(super) fn reply(
     builder: &mut Builder,
     log: &mut Log,
@@ -144,6 +151,8 @@ pub(super) fn reply(
             Step::Send(key, sent) => {
                 let (offset, message) = sent.split_pair().map_err(|_| EXPECTED_SENT)?;
                 let message = message.into_value(builder);
+                // The corrected call gets the bare message, even if the offset is unknown, because
+                // the check looks up each polled message in the calls.
                 sends.push(Access { key, kind: AccessKind::Append(message) });
                 let offset = match *builder.history_mut().value(offset) {
                     Datum::Int(offset) => offset,

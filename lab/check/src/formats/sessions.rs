@@ -103,6 +103,8 @@ impl Sessions {
     /// Builds the history. If every transaction has one access, and the user has chosen no other
     /// model, it is a history of plain registers, which more checkers understand.
     pub(super) fn finish(mut self, options: &Options) -> Recording {
+        // Start with the user's `--initial`, or with nil. `initial::choose` below expects that
+        // value to be in the history: it never sets the user's value, and can only change nil to 0.
         let initial = self.builder.value(options.initial.clone().unwrap_or(Datum::Nil));
         let history = self.builder.history_mut();
         history.initial = initial;
@@ -117,7 +119,10 @@ impl Sessions {
             history.model = ModelKind::Register;
             workload = Workload::SingleAccess;
         }
-        // Such histories often start with 0 by convention. `None`: the file declares no value.
+        // Histories in these formats often start with 0 and do not say so. So 0 replaces nil if the
+        // user gave no value, no read returned nil, and some read returned 0 from a variable to
+        // which no committed transaction wrote 0. The argument `None` is the file's own initial
+        // value, which these formats cannot declare.
         initial::choose(&mut self.builder, options.initial.as_ref(), None);
         let initial_declared = options.initial.is_some();
         Recording { workload, initial_declared, ..self.builder.finish().into() }

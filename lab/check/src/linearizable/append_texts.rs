@@ -30,7 +30,10 @@ pub(super) struct Get<'a> {
 pub(super) struct Texts<'a> {
     /// Sorted by text. None is empty, and none is a prefix of another.
     pub(super) pieces: Vec<Piece<'a>>,
-    /// Sorted by the length of the text.
+    /// Sorted by the length of the text, shortest first. Between two puts the text only grows, so
+    /// this is the order in which the gets saw it. `append` relies on that: it demands that each
+    /// get extends the previous get of the same put, as "xba" extends "xb". In the opposite order,
+    /// these two correct replies would be reported as a violation.
     pub(super) gets: Vec<Get<'a>>,
 }
 
@@ -62,6 +65,7 @@ pub(super) fn collect<'a>(history: &'a History, part: &[u32]) -> Result<Texts<'a
         }
     }
     let pieces = group_into_pieces(history, writes)?;
+    // `append` rebuilds each text from its shortest get to its longest; see `Texts::gets`.
     sort::by_key(&mut gets, |get| get.text.len() as i64);
     Ok(Texts { pieces, gets })
 }

@@ -271,6 +271,11 @@ impl<'a, const W: usize> Searcher<'a, W> {
     }
 
     /// Rule 1: places every open read that agrees with the state. Returns whether there was one.
+    ///
+    /// This needs no branch, because a linearization that places such a read later stays valid if
+    /// the read is moved here. The read is open, so everything that must precede it is placed, and
+    /// it changes no state, so no other entry notices the move. Branching would turn k such reads
+    /// into 2^k configurations.
     fn place_reads(&mut self, at: &mut Configuration<W>) -> bool {
         let mut placed_any = false;
         for &entry in self.plan.open_at(at.stage) {

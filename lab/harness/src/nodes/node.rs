@@ -21,6 +21,9 @@ use synod_rig::disk::{Activity, Disk};
 use super::channel::Channel;
 use super::output::{Lines, Log, READ_BYTES};
 
+// A line is kept in memory until its newline arrives, so without a limit a node that never prints a
+// newline would exhaust the memory. A longer line is reported as a flood. The exact size is
+// arbitrary: it only has to be far above the size of a real message.
 /// The longest line that a node of `synod test` may print.
 pub(super) const LINE_BYTES_MAX: usize = 8 << 20;
 
@@ -99,11 +102,20 @@ pub(super) struct NodeProcess {
     pub(super) directory: PathBuf,
     /// The disk under `directory`, in a run with disk faults.
     pub(super) disk: Option<Disk>,
-    /// The disk's calls up to the last time that they were credited to the faults.
+    /// The disk's counts of calls when the run last looked at them. The report says how many calls
+    /// each disk fault has delayed or failed. The disk has only totals, so the run adds their
+    /// growth since this copy to the faults that are active on the node.
     pub(super) counted_activity: Activity,
-    /// How many errors the disk had returned when the node last lost power.
+    /// How many errors the disk had returned when the node last lost power; 0 if it never has. A
+    /// program may rightly exit after an I/O error. But a power loss reboots the machine, so only
+    /// the errors beyond this count excuse an exit.
     pub(super) errors_at_boot: u64,
-    /// When the power fails, if a power loss has seen the acknowledgement that it was waiting for.
+    /// When the node will lose power; `None` unless a power loss is being delayed.
+    ///
+    /// A power loss can wait until a node acknowledges a client's write, to catch a node that
+    /// answers before it has synced. If a server has more writes in flight then, the loss is
+    /// delayed until this time, so that the server can acknowledge those too. The later writes of a
+    /// group commit are the ones most likely to be unsynced. `disks.rs` has an example.
     pub(super) power_due: Option<Duration>,
     process: Option<Process>,
 }

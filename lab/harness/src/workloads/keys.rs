@@ -89,6 +89,12 @@ impl KeyPool {
 
     /// The key of a client's next final read; `None` when it is done. Each client reads all keys
     /// that got a write, the newest first.
+    ///
+    /// The order matters where reads may be stale. The ledger in `writes.rs` calls a missing write
+    /// lost if the final reads show a later write, on any key. Suppose that a replica catches up
+    /// during the reads. With the oldest key first, it could lack a write of an old key and then
+    /// show a later write of a new key, which would look like a loss. With the newest key first,
+    /// the old keys are read when the replica is furthest ahead.
     pub(super) fn next_final_key(&mut self, client: usize) -> Option<u64> {
         let position = self.final_read_positions.entry(client).or_insert(self.next_key);
         while *position > 0 {
@@ -107,7 +113,8 @@ impl KeyPool {
         None
     }
 
-    /// Lets every client start its final reads again at the newest key.
+    /// Lets every client start its final reads again at the newest key. The run repeats the reads
+    /// if they may be stale and lack an acknowledged write, because that write may still appear.
     pub(super) fn repeat_final_reads(&mut self) {
         self.final_read_positions.clear();
     }

@@ -313,6 +313,9 @@ impl Options {
         // A value such as the `[from, to]` of a cas must not be taken for a key and a value.
         reader.keys = Some(Keys::One);
         reader.options.model = match self.name {
+            // The checker has no model for these three. It recognizes them by their operations
+            // (`echo`, `generate`, `send` and `poll`), and checks them with rules of their own.
+            // Declaring a model could turn that recognition off.
             Name::Echo | Name::UniqueIds | Name::Kafka => None,
             Name::Broadcast | Name::GSet => Some(ModelKind::Set),
             Name::GCounter | Name::PnCounter => Some(ModelKind::Counter),
@@ -324,6 +327,7 @@ impl Options {
         reader.options.initial = match self.name {
             // A register has no value before its first write.
             Name::LinKv | Name::TxnRwRegister => Some(Datum::Nil),
+            // The checker guesses an initial value only for registers.
             _ => None,
         };
         let mut recording = judge::read(&reader, file)?;
