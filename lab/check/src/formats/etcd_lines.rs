@@ -13,9 +13,9 @@
 //!
 //! A *form* is a parsed JSON or EDN value. `fields::check` refuses an object in which the name of a
 //! field looks misspelt. It needs a list of the object's names, and such lists exist only for
-//! ranges, puts, comparisons, replies and pairs. That is a limitation, not a rule of the format: in
-//! any other object, such as a delete, a transaction, a lease or a watch, a misspelt field counts
-//! as missing.
+//! ranges, puts, deletes, transactions, comparisons, replies and pairs. That is a limitation, not a
+//! rule of the format: in any other object, such as a lease or a watch, a misspelt field counts as
+//! missing.
 
 use super::fields;
 use super::form::{Form, Malformed, datum};
