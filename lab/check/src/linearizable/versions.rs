@@ -221,7 +221,7 @@ impl Register<'_> {
     /// Lists the gaps, ascending. Afterwards `versions` has an entry for each of them.
     fn list_gaps(&mut self) -> Vec<Gap> {
         let mut gaps = Vec::new();
-        // Whoever saw version 5 proves that version 4 existed by then too. So go from the last
+        // A read of version 5 proves that version 4 existed by then too. So go from the last
         // version down, and carry the earliest time along.
         let mut deadline = NEVER;
         for version in (1..=self.last_version()).rev() {
