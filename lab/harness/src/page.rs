@@ -20,6 +20,8 @@ pub(crate) fn page(outcome: &mut Outcome, command: &str) -> String {
     let Outcome { verdict, faults, events, .. } = outcome;
     let overview = overview::section(faults, events);
 
+    // Each fault is shown twice. Its *period*, below, has only its title and its times. So it also
+    // gets a *mark*, an event at its start that describes its effect and that a trail can list.
     for fault in faults.iter() {
         events.mark(Kind::Fault, fault.row, fault.from, &report::fault_line(fault));
     }
@@ -31,7 +33,8 @@ pub(crate) fn page(outcome: &mut Outcome, command: &str) -> String {
         events.mark(Kind::Violation, None, at, &verdict.sentence);
     }
     let mut shown = events.take();
-    // Trails refer to events by their position, so this must be the order that the diagram uses.
+    // The log returns its events class by class, and the diagram shows them in the order of time.
+    // Trails refer to events by their position in the diagram, so they need that order too.
     shown.sort_by_key(|event| event.at);
     let trails = trail::script(&verdict.operations, &shown, faults);
 
@@ -53,6 +56,7 @@ pub(crate) fn page(outcome: &mut Outcome, command: &str) -> String {
         downtimes: std::mem::take(&mut events.downtimes),
     };
     let mut page = run.page();
+    // The frame has no slots for the two parts, so they are placed by searching its HTML.
     let toolbar = page.find(r#"<div id="tools""#).expect("the page has a toolbar");
     page.insert_str(toolbar, &overview);
     // The script of the trails calls functions of the diagram's script, so it must come last.

@@ -8,7 +8,8 @@ use std::time::Duration;
 /// The longest time that a flag of `synod test` accepts, in seconds.
 const SECONDS_MAX: u32 = 1_000_000;
 
-/// Parses a whole number from 1 to `MOST`.
+/// Parses a whole number from 1 to `MOST`, such as a number of nodes or runs. The bound is a const
+/// parameter, so that a flag can name `count::<1_000>` as its parser.
 pub(crate) fn count<const MOST: usize>(text: &str) -> Result<usize, String> {
     match text.trim().parse() {
         Ok(number) if (1..=MOST).contains(&number) => Ok(number),
@@ -36,7 +37,8 @@ pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Parses seconds, such as `20`, `0.5` or `20s`, that round to at least one millisecond.
+/// Parses seconds, such as `20`, `0.5` or `20s`, for a limit or an interval, which must not be
+/// zero. The check follows the rounding to milliseconds, so `0.0004` is rejected too.
 pub fn positive_seconds(text: &str) -> Result<Duration, String> {
     let time = seconds(text)?;
     if time.is_zero() {

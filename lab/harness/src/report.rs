@@ -15,8 +15,8 @@ const LISTED_FAULTS_MAX: usize = 20;
 /// The most nodes whose requests `synod test` shows for a fault. `results.json` has all.
 pub(crate) const LISTED_NODES_MAX: usize = 9;
 
-/// Flags with a value that choose the runs or report on them. The replay command drops these flags,
-/// and sets its own seed, schedule and time limit.
+/// The flags with a value that the replay command drops. Most choose the runs, and give way to the
+/// trial's own seed, schedule and time limit. `--junit` would overwrite the original test's report.
 const RUN_FLAGS_WITH_VALUE: [&str; 9] = [
     "--junit",
     "--seed",
@@ -29,14 +29,16 @@ const RUN_FLAGS_WITH_VALUE: [&str; 9] = [
     "--time-limit",
 ];
 
-/// The flags without a value that the replay command drops.
+/// The flags without a value that the replay command drops. A replay makes all its runs even
+/// without `--keep-going`, and is meant to repeat the failure, not to shrink it again.
 const RUN_FLAGS_WITHOUT_VALUE: [&str; 2] = ["--keep-going", "--shrink"];
 
 /// A variable whose name contains one of these probably holds a secret. This is a guess that errs
 /// on the safe side: a harmless variable that matches only loses its value in the replay command.
 const SECRET_WORDS: [&str; 7] = ["PASS", "PWD", "SECRET", "TOKEN", "KEY", "CREDENTIAL", "AUTH"];
 
-/// The label of a figure in the report: "stable_latency" becomes "Stable latency".
+/// The label of a figure in the report: "stable_latency" becomes "Stable latency". The names
+/// are ASCII constants, so each has a first byte to capitalize.
 pub(crate) fn label(name: &str) -> String {
     let mut label = name.replace('_', " ");
     label[..1].make_ascii_uppercase();
@@ -59,7 +61,8 @@ pub(crate) fn fault_line(fault: &InjectedFault) -> String {
 /// How many of a node's requests succeeded during a fault: "38/40 reads, 0/4 writes".
 pub(crate) fn node_requests(node: &NodeRequests) -> String {
     let NodeRequests { reads, writes, down, .. } = node;
-    // A node may have been down for only a part of the fault, so its requests come first.
+    // A node may have been down for only a part of the fault, and have got requests in the rest. So
+    // "down" is shown only to explain why there are no requests.
     if reads.sent + writes.sent > 0 {
         format!("{}/{} reads, {}/{} writes", reads.ok, reads.sent, writes.ok, writes.sent)
     } else if *down {
@@ -124,7 +127,8 @@ pub(crate) fn text(outcome: &Outcome) -> String {
     out
 }
 
-/// The contents of `results.json`. `valid` is null if the verdict is unknown.
+/// The contents of `results.json`. `valid` is null if the verdict is unknown. `failure` is the
+/// class of an invalid run, such as `crash`, and otherwise null. Each figure adds a field.
 pub(crate) fn json(trial: &Trial, outcome: &Outcome, replay: &str) -> Value {
     let (valid, failure) = match outcome.verdict.validity {
         Validity::Valid => (Some(true), None),
@@ -165,7 +169,8 @@ fn fault_json(fault: &InjectedFault) -> Value {
     })
 }
 
-/// The user's command line, changed to run this trial `repeat` times.
+/// The user's command line, `words`, changed to run this trial `repeat` times. A seed does not fix
+/// the timers and threads of a real program, so one run may not show the failure again.
 pub(crate) fn replay_command(words: &[String], trial: &Trial, repeat: usize) -> String {
     // The words from `--` on belong to the tested program, even if they look like our flags.
     let separator = words.iter().position(|word| word == "--").unwrap_or(words.len());
@@ -185,6 +190,8 @@ pub(crate) fn replay_command(words: &[String], trial: &Trial, repeat: usize) -> 
             command.push(quoted(word));
         }
     }
+    // Shrinking may have changed the trial's schedule and time limit, so the user's flags would not
+    // reproduce them.
     let seconds = trial.time_limit.as_millis() as f64 / 1e3;
     let seed = trial.seed;
     let schedule = quoted(&trial.schedule.to_string());
@@ -201,7 +208,8 @@ pub(crate) fn assignments(names: &[String]) -> String {
     for name in names {
         // The subject names only variables that are set, so the default is not expected to be used.
         let value = std::env::var_os(name).unwrap_or_default().to_string_lossy().into_owned();
-        // Results are shared and kept as CI artifacts, so a secret is named without its value.
+        // Results are shared and kept as CI artifacts, so a secret is named without its value:
+        // `TOKEN="$TOKEN"` takes it from the shell of whoever runs the replay.
         if looks_secret(name, &value) {
             _ = write!(out, "{name}=\"${name}\" ");
         } else {

@@ -65,14 +65,16 @@ impl Schedule {
         time_limit: Duration,
     ) -> Schedule {
         let mut rng = Rng::new(seed);
-        // A turn is the time for one fault and a pause, and a round has a turn for each kind. Turns
-        // are shortened if the first round would not fit into the time limit. One spare turn is
-        // left, because the round's last fault may last into the next turn.
-        let turn = (interval * 2).min(time_limit / (kinds.len() as u32 + 1));
-        // A duration is at most 1.5 times its mean, so no fault lasts longer than a turn.
+        // A *turn* is the time for one fault and one pause, and a *round* has a turn for each kind.
+        let usual_turn = interval * 2;
+        // Every kind must occur, so the first round must fit into the time limit. It gets one spare
+        // turn, because its last fault may last into the next turn.
+        let longest_turn = time_limit / (kinds.len() as u32 + 1);
+        let turn = usual_turn.min(longest_turn);
+        // A duration is at most 1.5 times its mean, so no fault lasts longer than a turn. Only one
+        // fault starts in each turn, so a fault can overlap only with those of the adjacent turns.
         let mean_duration = turn * 2 / 3;
-        // Each kind draws its place in the round once, and keeps it in all rounds. So no two faults
-        // start in the same turn.
+        // Each kind draws its place in the round once, and keeps it in all rounds.
         let mut free_places: Vec<usize> = (0..kinds.len()).collect();
         let mut faults = Vec::new();
         for &kind in kinds {
@@ -83,8 +85,10 @@ impl Schedule {
             let of_kind = draw_kind(seed, kind, mean_duration, time_limit * 2);
             for (round, mut fault) in of_kind.into_iter().enumerate() {
                 let turns_before = round * kinds.len() + place_in_round;
-                // A fault starts in the last 60% of its turn, so the first one follows some load.
+                // A fault starts in the last 60% of its turn, so that clients have written some
+                // data before the run's first fault.
                 let at = turn.mul_f64(turns_before as f64 + 0.4 + rng.unit() * 0.6);
+                // The surplus faults fall after the time limit, and are dropped.
                 if at < time_limit {
                     // The text of a schedule has only whole milliseconds.
                     fault.at = Duration::from_millis(at.as_millis() as u64);
@@ -138,7 +142,8 @@ fn draw_kind(seed: u64, kind: FaultKind, interval: Duration, time_limit: Duratio
     faults
 }
 
-/// Draws a time from 0.5 to 1.5 times `mean`, in whole milliseconds, and at least one.
+/// Draws a time from 0.5 to 1.5 times `mean`, in whole milliseconds, as the text of a schedule has
+/// them. It is at least 1 ms, so that a tiny mean gives no fault without a duration.
 fn draw_around(mean: Duration, rng: &mut Rng) -> Duration {
     let mean = mean.as_millis() as u64;
     Duration::from_millis(rng.between(mean / 2, mean + mean / 2).max(1))
@@ -147,7 +152,8 @@ fn draw_around(mean: Duration, rng: &mut Rng) -> Duration {
 /// Draws the shape of the partition with this number, counted from 0.
 ///
 /// Every other partition splits the network completely, which exposes most bugs. The partial shapes
-/// take turns in between, so that a long run has all of them.
+/// take turns in between, so that a long run has all of them. They start at the random position
+/// `first_partial_shape`, so that short runs do not all get the same ones.
 fn draw_shape(number: usize, first_partial_shape: usize, rng: &mut Rng) -> Shape {
     if number.is_multiple_of(2) {
         COMPLETE_SHAPES[rng.below(COMPLETE_SHAPES.len() as u64) as usize]
@@ -158,9 +164,12 @@ fn draw_shape(number: usize, first_partial_shape: usize, rng: &mut Rng) -> Shape
 
 /// Draws the aim of the fault with this number among those of its kind.
 ///
-/// An aim that is listed twice is twice as likely. The lists favor the likely leader (`Busiest`),
-/// and the moment after an acknowledgement (`Ack`), when a write may not be replicated or synced
-/// yet. The exact weights are a matter of judgment.
+/// An aim that is listed twice is twice as likely. The exact weights are a matter of judgment, but
+/// the lists favor the nodes and moments that put data at risk:
+///
+/// - `Busiest` is the node that sends the most messages, which is usually the leader.
+/// - `Ack` is a node that has just acknowledged a write, and may not have replicated or synced it.
+/// - `MidWrite` is the busiest node while a write has reached only one peer, or is being synced.
 fn draw_aim(kind: FaultKind, number: usize, rng: &mut Rng) -> Aim {
     let aims: &[Aim] = match kind {
         FaultKind::Partition | FaultKind::Pause => {
@@ -200,8 +209,8 @@ impl FromStr for Schedule {
     fn from_str(text: &str) -> Result<Schedule, String> {
         let mut faults = Vec::new();
         for word in text.split(',').map(str::trim) {
-            // An empty schedule is printed as `none`. An empty word comes from a spare comma or no
-            // text.
+            // `none` is how an empty schedule is printed. An empty word comes from a spare comma or
+            // from an empty flag, and is tolerated.
             if !matches!(word, "" | "none") {
                 faults.push(word.parse()?);
             }

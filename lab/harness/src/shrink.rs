@@ -28,8 +28,8 @@ const ATTEMPTS: usize = 2;
 /// to run side by side.
 const INITIAL_PARTS: usize = 4;
 
-/// How many seconds a shortened load continues after its last fault, so that clients can still see
-/// the damage. The total is rounded down to whole seconds.
+/// How many seconds a shortened time limit leaves after the last fault, so that clients can still
+/// see the damage. The limit is rounded down to whole seconds, so 2 leaves at least one second.
 const SECONDS_AFTER_FAULTS: u64 = 2;
 
 /// Returns the smallest trial that was found to fail, starting from the failing trial `best`.
@@ -47,16 +47,19 @@ pub(crate) fn shrink(
         match runner.run(&best, candidates, best.time_limit)? {
             Some(failing) => {
                 best = failing;
+                // The new schedule splits differently, so its large parts are worth trying first.
                 parts = INITIAL_PARTS;
             }
             // No part can be left out, so try smaller parts, down to single faults.
             None if parts < best.schedule.0.len() => parts *= 2,
+            // Even leaving out a single fault makes the failure disappear, or no runs are left.
             None => break,
         }
         candidates = smaller_schedules(&best.schedule, parts);
     }
 
-    // The load after the last fault is often not needed either.
+    // The *load* is the time in which clients send requests, up to the time limit. Its part after
+    // the last fault is often not needed either.
     let time_limit = shortened_time_limit(&best);
     if time_limit < best.time_limit
         && let Some(failing) = runner.run(&best, vec![best.schedule.clone()], time_limit)?
@@ -81,8 +84,8 @@ impl<F: FnMut(Vec<Trial>) -> anyhow::Result<Option<Trial>>> BatchRunner<F> {
         time_limit: Duration,
     ) -> anyhow::Result<Option<Trial>> {
         let runs = self.runs_left.min(ATTEMPTS * schedules.len());
-        // The runs are used up, or no smaller schedule exists. Reporting no failure ends the
-        // search.
+        // The runs are used up, or no smaller schedule exists. All further batches of the search
+        // then find no failure either, so it ends with the best trial so far.
         if runs == 0 {
             return Ok(None);
         }

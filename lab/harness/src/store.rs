@@ -26,9 +26,9 @@ impl Store {
         fs::create_dir_all(&directory).with_context(|| cannot_create(&directory))?;
         let entries = fs::read_dir(&directory).with_context(|| cannot_create(&directory))?;
         // An unreadable entry can be skipped, because `create_run` passes over numbers that are
-        // taken. Names are parsed as `u32` and counted on in a `u64`, so no name can cause an
-        // overflow.
+        // taken. In a directory without runs, `last` is 0, so the first run gets the number 1.
         let last = entries.flatten().filter_map(|entry| run_number(&entry)).max().unwrap_or(0);
+        // `last` is only a `u32`, so even a huge number as a name cannot overflow the counter.
         let next_number = AtomicU64::new(u64::from(last) + 1);
         Ok(Store { root: root.to_owned(), subject: subject.to_owned(), next_number })
     }
@@ -39,6 +39,7 @@ impl Store {
             let number = self.next_number.fetch_add(1, Ordering::Relaxed);
             // The leading zeros make a listing of the directory show the runs in their order.
             let directory = self.root.join(&self.subject).join(format!("{number:04}"));
+            // `create_dir` fails if the directory exists, so only one process can get a number.
             match fs::create_dir(&directory) {
                 Ok(()) => return Ok(directory),
                 // Another process has taken this number.
@@ -52,7 +53,8 @@ impl Store {
     /// error.
     pub fn link_latest(&self, run: &Path) {
         let link = self.root.join("latest");
-        // Anything else of that name is the user's, and must not be deleted.
+        // A link cannot be overwritten, so the old one is removed first. A file or a directory of
+        // that name is the user's, and must not be deleted.
         if link.is_symlink() {
             _ = fs::remove_file(&link);
         }

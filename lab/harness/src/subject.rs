@@ -5,7 +5,8 @@
 //!
 //! A *schedule* lists the faults of a run. Each fault has a kind, such as a partition, and an
 //! *aim*, which is the rule that chooses its target. *Shrinking* repeats a failing run with fewer
-//! faults.
+//! faults. *Nemesis* is Jepsen's word for the source of faults: `--nemesis` names the kinds from
+//! which a schedule is drawn.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -30,13 +31,15 @@ pub trait Subject: Sync {
     /// checked with this before the first run.
     fn obstacle(&self, kind: FaultKind, aim: &Aim) -> Option<String>;
 
-    /// The faults of a run without `--nemesis`.
+    /// The kinds of faults if the user gives no `--nemesis`. By default there are none.
     fn default_nemesis(&self) -> Nemesis {
         Nemesis::None
     }
 
     /// Draws the schedule of a seed. The same arguments give the same schedule. `interval` is
-    /// `--nemesis-interval`, if the user has set it.
+    /// `--nemesis-interval`, the mean duration of a fault and of the pause after it. If it is
+    /// `None`, the subject chooses one. Subjects differ in how long they need to recover, so each
+    /// draws its own schedules.
     fn draw(
         &self,
         seed: u64,
@@ -45,7 +48,8 @@ pub trait Subject: Sync {
         time_limit: Duration,
     ) -> Schedule;
 
-    /// The names of the environment variables that affect a run. A replay must set them again.
+    /// The names of the environment variables that affect a run. The command that is printed to
+    /// repeat a failed run sets them again.
     fn variables(&self) -> Vec<String> {
         Vec::new()
     }
@@ -66,11 +70,12 @@ pub trait Subject: Sync {
 pub struct Trial {
     /// The seed of the random choices of the clients and the faults.
     pub seed: u64,
-    /// The faults to inject. It may come from `--schedule` or from shrinking, not from the seed.
+    /// The faults to inject. They are usually drawn from the seed, but may also come from
+    /// `--schedule` or from shrinking. So a subject must use these, and not draw them again.
     pub schedule: Schedule,
     /// How long clients send requests. Shrinking may make it shorter than `--time-limit`.
     pub time_limit: Duration,
     /// An empty directory for the run's history, logs and data. `results.json` and `run.html` are
-    /// added afterwards.
+    /// added afterwards. Until the run is about to start, the path is empty.
     pub directory: PathBuf,
 }

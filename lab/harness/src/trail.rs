@@ -33,8 +33,8 @@ pub(crate) fn script(
     events: &[Event],
     faults: &[InjectedFault],
 ) -> String {
-    // The violation shows when the last cited operation completes. Later faults cannot be causes. A
-    // verdict that cites no operation, such as a crash, has no trails.
+    // The violation is evident once the last cited operation has completed, so later faults cannot
+    // be its cause. A verdict that cites no operation, such as a crash, has no trails.
     let Some(violation_time) = operations.iter().map(|operation| operation.completed).max() else {
         return String::new();
     };
@@ -51,15 +51,16 @@ pub(crate) fn script(
     )
 }
 
-/// The trail of one operation, as `trail.js` reads it.
+/// The trail of one operation, as `trail.js` reads it. `time` is in nanoseconds. `writes` lets the
+/// page open the trail of the last write first, which is the write that was lost or overlooked.
 fn trail(
     operation: &CitedOperation,
     violation_time: Duration,
     events: &[Event],
     faults: &[InjectedFault],
 ) -> Value {
-    // The operation's own event was recorded at the time of its completion, and has no other link
-    // to it. None is found if the page omits the event, or if the outcome is unknown.
+    // Events have no operation ID, so the operation's own event is found by its time of completion.
+    // There is no match if the page omits the event, or if the operation's outcome is unknown.
     let own_event = events
         .iter()
         .position(|event| event.kind == Kind::Operation && event.at == operation.completed);
@@ -82,13 +83,16 @@ fn trail(
 struct MessageClass<'a> {
     sender: Option<usize>,
     receiver: Option<usize>,
+    /// A lost message is often the cause, so a delivered copy of it must not hide it.
     is_lost: bool,
+    /// Likewise, an earlier message of the same type must not hide the one with the write.
     carries_write: bool,
     /// The first word of the event's text.
     message_type: Option<&'a str>,
 }
 
-/// The positions of the messages that concern an operation.
+/// The positions of the messages that concern an operation. The search continues past the
+/// operation's end, because a write may be replicated after its acknowledgement.
 fn messages(operation: &CitedOperation, events: &[Event]) -> Vec<usize> {
     let start = events.partition_point(|event| event.at < operation.invoked);
     let mut seen = HashSet::new();
@@ -157,18 +161,19 @@ fn fault_events(
     let mut kinds_seen = HashSet::new();
     let mut positions = Vec::new();
     for fault in faults {
-        // A fault that had ended before the request was sent cannot have hit the operation itself.
-        let may_be_cause =
-            fault.effect.is_some() && fault.to >= operation.invoked && fault.from <= violation_time;
-        if !may_be_cause {
+        // A fault is no cause if it did nothing, was over before the request was sent, or began
+        // only after the violation.
+        let is_too_early = fault.to < operation.invoked;
+        let is_too_late = fault.from > violation_time;
+        if fault.effect.is_none() || is_too_early || is_too_late {
             continue;
         }
         let is_during_operation = fault.from <= operation.completed;
-        // A write can also be lost after its acknowledgement, as in the next power loss. So its
-        // trail also has later faults, but only the first of each kind, to stay short. A title is
-        // the kind, perhaps followed by a colon and the shape of a partition.
+        // A title is the kind, perhaps followed by the shape of a partition: `partition:halves`.
         let kind = fault.title.split(':').next();
         let is_first_of_kind = kinds_seen.insert(kind);
+        // A write can also be lost after its acknowledgement, as in the next power loss. So its
+        // trail also has later faults. To stay short, it takes only the kinds that it lacks.
         if is_during_operation || (is_write && is_first_of_kind) {
             positions.extend(events_of(fault, events));
         }

@@ -1,5 +1,6 @@
 //! The bank workload: clients transfer money between accounts, and every read of all accounts must
-//! have the same total and no negative balance. The checker judges that.
+//! have the same total and no negative balance. The *checker* judges that from the *history*, the
+//! record of the clients' operations.
 //!
 //! Losing a whole transfer keeps the total. So a *ledger*, [`Transfers`], records the transfers,
 //! and its *audit* compares them with the *final reads*, which nodes answer after all faults have
@@ -20,13 +21,15 @@ use super::workload::{Missing, Reply, Request, Workload};
 const ACCOUNTS: u64 = 8;
 const OPENING_BALANCE: u64 = 10;
 
-/// Transfers are up to half of the opening balance, so that accounts often run empty.
+/// Transfers are up to half of the opening balance, so that accounts often run empty. That tests
+/// whether a node refuses a transfer that would overdraw an account.
 const LARGEST_AMOUNT: u64 = 5;
 
-/// The sum of all balances.
+/// The sum of all balances. The history lacks the opening balances, so the checker is given this.
 pub(super) const TOTAL: i64 = (ACCOUNTS * OPENING_BALANCE) as i64;
 
 pub(super) struct Bank {
+    /// Which clients have made their final read.
     finals: FinalReads,
     rng: Rng,
 }
@@ -49,7 +52,7 @@ impl Workload for Bank {
             return Request::read_all();
         }
         let from = self.rng.below(ACCOUNTS);
-        // This is any account but `from`.
+        // Adding 1 to `ACCOUNTS - 1`, and wrapping around, gives any account but `from`.
         let to = (from + self.rng.between(1, ACCOUNTS - 1)) % ACCOUNTS;
         let amount = self.rng.between(1, LARGEST_AMOUNT);
         let transfer = json!({"from": from, "to": to, "amount": amount});
@@ -89,7 +92,10 @@ struct ChangeBounds {
 
 /// The ledger of a bank. A transfer is *lost* if the final reads of all nodes have wrong balances,
 /// and *late* if only some have. Balances do not show which or how many transfers are missing, so
-/// an audit counts at most one as lost or late.
+/// an audit counts at most one as lost or late, and then none as *read back*, that is, confirmed.
+///
+/// All nodes may also merely lag. The run therefore repeats its final reads for a while as long as
+/// the audit finds a lost or late transfer, and only the last audit counts.
 #[derive(Default)]
 pub(super) struct Transfers {
     acknowledged: u64,
@@ -135,10 +141,10 @@ impl Ledger for Transfers {
         let from = field("from") as usize;
         let to = field("to") as usize;
         let amount = field("amount");
-        // The transfer may have happened, which widens both ranges.
+        // The transfer may have happened: `from` may have less, and `to` may have more.
         self.changes[from].least -= amount;
         self.changes[to].greatest += amount;
-        // If it has certainly happened, the other bounds move too.
+        // If it has certainly happened, the other bounds move too, so the ranges keep their widths.
         if result.is_some() {
             self.changes[from].greatest -= amount;
             self.changes[to].least += amount;

@@ -10,7 +10,8 @@
 //! | `commit_offsets` | store the offsets that the last poll has reached | not recorded |
 //!
 //! In the end a new consumer on each node reads every log from its start, in the *final polls*. The
-//! checker judges the history, and `offsets` judges what the history lacks.
+//! *history*, the record of the operations, is judged after the run. It lacks the offsets that
+//! polls ask for and the committed offsets, so `OffsetChecker` judges those as the replies arrive.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -49,14 +50,17 @@ struct Consumer {
     positions: Offsets,
     /// The highest polled offset of each key that has had messages since the last commit.
     uncommitted: Offsets,
-    /// How many polls it has made since the last one that advanced.
+    /// How many polls it has made since the last one that returned new messages. Only the final
+    /// polls act on this count.
     stale_polls: u32,
 }
 
 pub(super) struct Kafka {
     keys: KeyPool,
-    /// The keys that have an acknowledged message, each with the highest such offset.
+    /// The keys that have an acknowledged message, each with the highest such offset. The final
+    /// polls must get at least that far.
     log_ends: Offsets,
+    /// The consumer of each client, by the client's number.
     consumers: HashMap<usize, Consumer>,
     /// For each client of the final polls, its positions in the logs that it has yet to finish.
     /// They are not in its [`Consumer`], which is dropped after a timeout.
@@ -118,6 +122,7 @@ impl Kafka {
         // Replies may arrive out of order, so a lower offset must not move the end back.
         let end = self.log_ends.entry(key.to_owned()).or_insert(offset);
         *end = offset.max(*end);
+        // The history has each send or poll as a transaction of one step, hence the outer list.
         Ok(json!([["send", key, [offset, message]]]))
     }
 
@@ -159,6 +164,7 @@ impl Kafka {
         let mut by_key = by_key.unwrap_or_default();
         let Consumer { positions, uncommitted, stale_polls } =
             self.consumers.entry(client).or_default();
+        // A final poll has positions of its own, which survive a timeout.
         let positions = if request.is_final {
             self.final_positions.entry(client).or_default()
         } else {
@@ -181,19 +187,22 @@ impl Kafka {
             if let Some(highest) = highest
                 && highest >= from
             {
+                // The offset comes from the node, and may be as large as `i64::MAX`.
                 positions.insert(key.to_owned(), highest.saturating_add(1));
                 uncommitted.insert(key.to_owned(), highest);
-                // Progress normally restarts the count of stale polls. After a shortfall the
-                // verdict cannot be valid any more, so the count keeps running, and further stale
-                // logs are given up without a new wait for each.
+                // Progress restarts the count of stale polls, except after a shortfall. The verdict
+                // can then no longer be valid, so it would waste time to wait `STALE_POLLS` polls
+                // again for each further log that is stale.
                 if self.shortfall.is_none() {
                     *stale_polls = 0;
                 }
             } else if request.is_final {
-                // A poll without news ends a log only if it is past the last acknowledged message.
-                // Before that it may be stale, and the log is polled again.
+                // The poll has no new message. If the client has not reached the last acknowledged
+                // one, the poll may be stale, and the log is polled again. Removing the key from
+                // `positions` ends the polls of its log. Final polls ask only for `log_ends` keys.
                 let end = self.log_ends[key];
-                if from > end {
+                let has_read_whole_log = from > end;
+                if has_read_whole_log {
                     positions.remove(key);
                 } else if *stale_polls >= STALE_POLLS {
                     positions.remove(key);
@@ -286,10 +295,13 @@ impl Workload for Kafka {
         Some(Request::new("commit_offsets", json!({"offsets": offsets})))
     }
 
+    /// After a timeout the client is a new process in the history. That process has no assignment
+    /// yet, so it must not poll from the old positions.
     fn forget(&mut self, client: usize) {
         self.consumers.remove(&client);
     }
 
+    /// A violation is returned before a shortfall, which only makes the verdict unknown.
     fn objection(&self) -> Option<TrialVerdict> {
         if let Some(violation) = &self.checker.violation {
             return Some(violation.clone());
@@ -298,6 +310,7 @@ impl Workload for Kafka {
         Some(TrialVerdict::new(Validity::Unknown, reason))
     }
 
+    /// The first call assigns all logs to the client. Later calls poll until no log is left.
     fn final_read(&mut self, client: usize) -> Option<Request> {
         let Some(positions) = self.final_positions.get(&client) else {
             return self.start_final_polls(client);

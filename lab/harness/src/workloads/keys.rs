@@ -28,7 +28,8 @@ pub(super) struct KeyPool {
     writes_per_key: u64,
     /// The lowest key that has never been active.
     next_key: u64,
-    /// The key of the last write that succeeded. The workload sets it.
+    /// The key of the last write that succeeded, for `recent_key_to_read`. The pool sees no
+    /// replies, so the workload sets it.
     pub(super) last_written: Option<u64>,
     /// For each client of the final reads, the key that it read last. All lower keys are unread.
     final_read_positions: HashMap<usize, u64>,
@@ -58,8 +59,8 @@ impl KeyPool {
     pub(super) fn next_write(&mut self, rng: &mut Rng) -> (u64, u64) {
         let position = self.draw_position(rng);
         let active = &mut self.active[position];
-        // A full key is retired only by the next write, so reads still find its last value until
-        // then.
+        // A key is not retired right after its last write, but only when the next write needs its
+        // position. Until then it stays active, so that reads are likely to see that last write.
         if active.writes == self.writes_per_key {
             *active = ActiveKey { key: self.next_key, writes: 0 };
             self.next_key += 1;
@@ -68,6 +69,7 @@ impl KeyPool {
         (active.key, active.writes)
     }
 
+    /// Draws a key to read. All keys below `next_key` are active or retired.
     pub(super) fn key_to_read(&self, rng: &mut Rng) -> u64 {
         if rng.chance(ANY_KEY_CHANCE) {
             rng.below(self.next_key)
@@ -90,23 +92,19 @@ impl KeyPool {
     /// The key of a client's next final read; `None` when it is done. Each client reads all keys
     /// that got a write, the newest first.
     ///
-    /// The order matters where reads may be stale. The ledger in `writes.rs` calls a missing write
-    /// lost if the final reads show a later write, on any key. Suppose that a replica catches up
-    /// during the reads. With the oldest key first, it could lack a write of an old key and then
-    /// show a later write of a new key, which would look like a loss. With the newest key first,
-    /// the old keys are read when the replica is furthest ahead.
+    /// The order matters where reads may be stale. A missing write then counts as lost if the final
+    /// reads show a later write of any key. Suppose that 5 was written to key 0, and later 1 to key
+    /// 9, and that a replica gets both during the final reads. Reading key 0 first could miss the 5
+    /// and then find the 1, which looks like a loss. Reading key 9 first cannot: if it finds the 1,
+    /// the replica has the 5 by the time that key 0 is read.
     pub(super) fn next_final_key(&mut self, client: usize) -> Option<u64> {
         let position = self.final_read_positions.entry(client).or_insert(self.next_key);
         while *position > 0 {
             *position -= 1;
             let key = *position;
             // With a large `--key-count`, most keys are never written, and reading them would waste
-            // time. A key that replaces a retired one is written at once. So an unwritten key is
-            // one of the initial keys, and is still at the position in `active` that equals its
-            // number.
-            let original_place = self.active.get(key as usize);
-            let is_unwritten = original_place.is_some_and(|it| it.key == key && it.writes == 0);
-            if !is_unwritten {
+            // time.
+            if !is_unwritten(&self.active, key) {
                 return Some(key);
             }
         }
@@ -118,4 +116,10 @@ impl KeyPool {
     pub(super) fn repeat_final_reads(&mut self) {
         self.final_read_positions.clear();
     }
+}
+
+/// Whether a key has had no write. A key that replaces a retired one is written at once, so only an
+/// initial key can be unwritten. Such a key is still at the position that equals its number.
+fn is_unwritten(active: &[ActiveKey], key: u64) -> bool {
+    active.get(key as usize).is_some_and(|it| it.key == key && it.writes == 0)
 }

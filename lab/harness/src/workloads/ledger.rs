@@ -2,7 +2,8 @@
 //!
 //! No isolation level below strict serializability forbids losing a commit. Those levels ignore
 //! real time, so a transaction that nobody ever sees can be explained as the last one in the serial
-//! order. The checker therefore accepts such a history, and durability needs a check of its own.
+//! order. The checker of consistency therefore accepts such a run, and durability needs a check of
+//! its own.
 //!
 //! A *ledger* records the writes of a run, and the *final reads* that nodes answer after the faults
 //! have ended. Its *audit* compares the two. `writes` has the ledger of sets, lists and registers,
@@ -27,7 +28,8 @@ pub(crate) struct Origin {
 }
 
 /// What the final reads show of the writes. An acknowledged write is read back, lost or late,
-/// unless its key got no final read.
+/// unless its key got no final read. A lost write proves a bug, whereas a late one may only need
+/// more time.
 #[derive(Default)]
 pub(crate) struct Audit {
     /// The writes that have succeeded. Each write of a transaction counts.
@@ -37,15 +39,17 @@ pub(crate) struct Audit {
     pub(crate) read_back: u64,
     /// Acknowledged writes that no node has any more.
     pub(crate) lost: u64,
-    /// Writes without an acknowledgement that were read once, and that no node has any more.
+    /// Writes without an acknowledgement that a read has returned, and that no node has any more.
+    /// No client was promised that they would last, so they are reported apart from `lost`.
     pub(crate) vanished: u64,
     /// Acknowledged writes that some final read lacks, but that may still reach its node.
     pub(crate) late: u64,
-    /// One of the nodes that lack a late write.
+    /// One of the nodes that lack a late write, for the report to name; `None` if no write is late.
     pub(crate) lagging_node: Option<usize>,
-    /// The first loss, as a sentence.
+    /// The first loss, as a sentence for the verdict; `None` if no write is lost.
     pub(crate) loss: Option<String>,
-    /// The operations that show the first loss.
+    /// The operations that show the first loss: the write, and then a final read that lacks it. It
+    /// is empty for a bank, whose balances do not show which transfer is lost.
     pub(crate) cited: Vec<CitedOperation>,
 }
 
@@ -53,7 +57,7 @@ pub(crate) struct Audit {
 pub(crate) trait Ledger {
     /// Records a request that has succeeded with `result`, or whose outcome is unknown (`None`).
     /// Requests that certainly failed are not passed. A node's repeated final read replaces its
-    /// earlier one.
+    /// earlier one, because the reads are repeated to give late writes time to arrive.
     fn record(&mut self, request: &Request, result: Option<&Value>, origin: &Origin);
 
     /// Compares the writes with the final reads. `nodes` has the names of the nodes.

@@ -1,9 +1,10 @@
 //! The workloads of `synod test --bin` and `--server`. Most are Maelstrom's, and
 //! docs/reference/test.md lists their requests.
 //!
-//! A *workload* decides what clients ask, what a reply means for the history, and what the history
-//! must satisfy. After the load, when all faults have ended, most workloads make *final reads* of
-//! all data, which show whether acknowledged writes have survived.
+//! The *history* is the record of the clients' operations, and the *checker* (`synod_check`) judges
+//! it. A *workload* decides what clients ask, what a reply means for the history, and what the
+//! history must satisfy. At the end of a run, when all faults have ended, most workloads make
+//! *final reads* of all data, which show whether acknowledged writes have survived.
 //!
 //! A *ledger* compares the final reads with the writes. It is needed because weak consistency
 //! models allow a history in which an acknowledged write is never seen.
@@ -60,6 +61,9 @@ const DEFAULT_WRITES_PER_KEY: usize = 16;
 /// The default of `--max-txn-length`, in steps.
 const DEFAULT_TRANSACTION_LENGTH: usize = 4;
 
+// Broadcast and g-set add elements to a set. The two counters add to a number, and kafka appends to
+// logs. lin-kv has registers with read, write and compare-and-set. The two `Txn` workloads run
+// transactions on lists or on registers, and the bank transfers money between accounts.
 /// The value of `--workload`.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Name {
@@ -101,7 +105,8 @@ pub(crate) struct Options {
     pub(crate) key_count: Option<usize>,
     pub(crate) max_writes_per_key: Option<usize>,
     pub(crate) max_txn_length: Option<usize>,
-    /// `--consistency-models`. If it is empty, the history must be linearizable.
+    /// `--consistency-models`, all of which must hold. If it is empty, the history must be
+    /// linearizable, which for transactions means strict serializable.
     pub(crate) models: Vec<ConsistencyModel>,
 }
 
@@ -154,7 +159,8 @@ impl Options {
         !matches!(self.name, Name::Echo | Name::UniqueIds)
     }
 
-    /// Whether this is lin-kv, and `--consistency-models` has not weakened it.
+    /// Whether this is lin-kv, and `--consistency-models` has not weakened it. Of the models, only
+    /// linearizability forbids stale final reads.
     pub(crate) fn is_linearizable_register(&self) -> bool {
         self.name == Name::LinKv && !self.allows_stale_final_reads()
     }
@@ -173,14 +179,15 @@ impl Options {
         self.takes_models() && !must_be_linearizable
     }
 
-    /// Whether the final reads wait for `--recovery-time`. Replicas that are only eventually
-    /// consistent need that time, because the checker may demand that their final reads agree. That
-    /// applies to the workloads that read every node, and to lin-kv under a weaker model. A
-    /// linearizable register must be current at once. No isolation level demands that final reads
-    /// agree, so stale ones of transactions and of the bank are simply repeated.
+    /// Whether the final reads wait for `--recovery-time`, so that the replicas can converge. They
+    /// must wait if the checker may demand that eventually consistent replicas agree.
+    ///
+    /// A linearizable register needs no wait, because it must be current at once. Transactions and
+    /// the bank need none either: their stale final reads are no violation, and are repeated.
     pub(crate) fn needs_quiet_time(&self) -> bool {
-        self.final_readers() == FinalReaders::All
-            || (self.name == Name::LinKv && self.allows_stale_final_reads())
+        let reads_every_node = self.final_readers() == FinalReaders::All;
+        let is_weak_register = self.name == Name::LinKv && self.allows_stale_final_reads();
+        reads_every_node || is_weak_register
     }
 
     fn is_transactional(&self) -> bool {
@@ -334,9 +341,10 @@ impl Options {
         if self.name == Name::Bank {
             recording.set_total(bank::TOTAL);
         } else if self.models.iter().any(ConsistencyModel::is_isolation_level) {
-            // An isolation level applies only to transactions. If a history has only reads and
-            // writes of registers, each of them then counts as a transaction of one step. On any
-            // other history, even one with a compare-and-set, this call has no effect.
+            // An isolation level applies only to transactions, and lin-kv has none. This call lets
+            // each of its reads and writes count as a transaction of one step. The call has no
+            // effect on other workloads. Nor has it any if the history has a compare-and-set, and
+            // the verdict on the isolation level may then be unknown.
             recording.judge_as_transactions();
         }
         Ok(recording)
@@ -366,6 +374,8 @@ impl Options {
     }
 }
 
+/// A copy of the history without the compare-and-sets that found another value. The checker stores
+/// their reply as the flag `false`.
 fn without_failed_comparisons(recording: &Recording) -> Recording {
     let failed_comparison = history::Reply::Flag(false);
     let mut rest = recording.clone();
@@ -391,6 +401,8 @@ fn check_echo(
     Ok(verdict)
 }
 
+/// Checks two guarantees: `Kafka`, that polls skip, repeat and reorder no message, and `Delivered`,
+/// that every acknowledged message is polled in the end.
 fn check_kafka(
     recording: &Recording,
     directory: &Path,

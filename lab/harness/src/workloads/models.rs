@@ -5,6 +5,9 @@
 //! stronger level implies it, and it implies weaker ones. For example, `monotonic-atomic-view` is
 //! valid if read atomic holds, invalid if read committed fails, and otherwise unknown. For one of
 //! the checker's own levels the bracket is *exact*: both of its ends are that level.
+//!
+//! The ends are a bracket's fields `stronger` and `weaker`, and hold *requirements*. A requirement
+//! is a level, or a *guarantee*: a rule with a check of its own, such as that of `kafka`.
 
 use std::fmt;
 use std::path::Path;
@@ -39,7 +42,7 @@ impl FromStr for ConsistencyModel {
     }
 }
 
-/// The checker also has names for guarantees, such as `kafka`, which the flag must not accept. Read
+/// `Bracket::by_name` also finds guarantees, which belong to a workload and are no models. Read
 /// uncommitted is the exception: to the checker it is a guarantee, but to users a level.
 fn is_consistency_model(requirement: Requirement) -> bool {
     matches!(
@@ -59,8 +62,8 @@ impl ConsistencyModel {
         self.0.is_isolation_level()
     }
 
-    /// Whether the model demands linearizability, under any of its names. This looks at what the
-    /// model implies: `stronger` is also linearizability for some models that demand less.
+    /// Whether the model demands linearizability, under any of its names. `stronger` does not show
+    /// that: it is linearizability even for `strong-read-committed`, which demands much less.
     pub(super) fn is_linearizable(&self) -> bool {
         self.0.weaker == [Requirement::Level(Level::Linearizable)]
     }
@@ -73,6 +76,8 @@ impl ConsistencyModel {
         }
     }
 
+    /// The verdict on the history in `recording`. The checker writes its page on a violation into
+    /// `directory`.
     fn check(&self, recording: &Recording, directory: &Path) -> anyhow::Result<TrialVerdict> {
         let bracket = &self.0;
         if bracket.is_exact() {
@@ -89,7 +94,8 @@ impl ConsistencyModel {
             weaker_sentences.push(weaker.sentence);
         }
 
-        // A model may have a check of its own, which can decide it between its levels.
+        // Strong session snapshot isolation also has a guarantee that checks this very model. That
+        // check may fail to decide, and then the stronger level may still prove the model.
         if let Some(guarantee) = bracket.own_guarantee() {
             let verdict = judge(recording, Requirement::Guarantee(guarantee), directory)?;
             if verdict.validity != Validity::Unknown {
@@ -102,7 +108,8 @@ impl ConsistencyModel {
             let sentence = format!("{}, which implies {self}", stronger.sentence);
             return Ok(TrialVerdict::new(Validity::Valid, sentence));
         }
-        // The model may allow what the stronger level forbids, so this is no violation.
+        // The stronger level is violated or unknown. The model may allow what that level forbids,
+        // so the verdict is unknown in both cases.
         let sentence = format!("the checker cannot decide {self}, which lies between these levels");
         let evidence = format!("{}\n{}", weaker_sentences.join("\n"), stronger.sentence);
         Ok(TrialVerdict { evidence, ..TrialVerdict::new(Validity::Unknown, sentence) })

@@ -30,13 +30,15 @@ struct Log {
     last_commit_by_client: HashMap<usize, i64>,
 }
 
+/// Checks each reply as it arrives, against what the earlier replies have shown.
 #[derive(Default)]
 pub(super) struct OffsetChecker {
     logs: HashMap<String, Log>,
-    /// The first violation.
+    /// The first violation. A verdict names only one, so later ones are dropped.
     pub(super) violation: Option<TrialVerdict>,
 }
 
+/// Describes an operation so that a verdict can name it as evidence.
 fn cite(reply: &Reply<'_>, action: &str) -> CitedOperation {
     let text = format!("process {} {action}", reply.process);
     CitedOperation { text, invoked: reply.sent, completed: reply.received, written: Vec::new() }
@@ -56,6 +58,7 @@ impl OffsetChecker {
         reply: &Reply<'_>,
     ) {
         let mut send = cite(reply, &format!("sent {message} at offset {offset} of key {key:?}"));
+        // The run's page searches the nodes' messages for these words, to show the replication.
         send.written.push(vec![key.to_owned(), message.to_string()]);
         self.log(key).sends.insert(offset, send);
     }
@@ -69,7 +72,7 @@ impl OffsetChecker {
     }
 
     /// Checks a poll that has asked for the offset `from`, and whose first message has the offset
-    /// `first`. The checker finds gaps between the later messages in the history.
+    /// `first`. Gaps between the poll's later messages show in the history, and are judged there.
     pub(super) fn check_poll(&mut self, key: &str, from: i64, first: i64, reply: &Reply<'_>) {
         let cite_poll = || {
             let action =
@@ -102,24 +105,25 @@ impl OffsetChecker {
         // For a key without a commit, programs list nothing, 0 or -1. All three are treated as 0,
         // so they are also accepted whenever some client has tried to commit the offset 0.
         let offset = listed.unwrap_or(0).max(0);
-        // Kafka itself stores the next offset to read, which is one more than our clients commit.
-        // The offset need not be the highest, because any commit may overwrite a higher one.
+        // Our clients commit the last offset that they have read. Kafka itself stores the next one
+        // to read, so after a commit of 7 a node may list 7 or 8. The listed commit need not be the
+        // highest, because a slower consumer may overwrite a higher offset.
         let was_committed = log.attempted_commits.contains(&offset)
             || log.attempted_commits.contains(&(offset - 1));
         if was_committed {
             return;
         }
 
-        // An offset that nobody has committed may be the program's way to say "no commit yet". That
-        // is wrong in only two cases: this client has itself committed a higher offset, or an
-        // acknowledged message lies before the listed offset, so that a consumer would skip it.
-        // Unlike for a poll, the time of that acknowledgement does not matter: a stale reply could
-        // explain a lower offset, but not a higher one.
+        // An offset that nobody has committed may be the program's way to say "no commit yet", such
+        // as the first offset of the log. That is wrong in only two cases.
         let reason = if let Some(&own) = log.last_commit_by_client.get(&client)
             && offset < own
         {
+            // A stale reply may miss the commits of other clients, but not the client's own.
             format!("although it had committed {own}: lost commit")
         } else if log.sends.range(..offset).next().is_some() {
+            // An acknowledged message lies before the listed offset. Unlike for a poll, the time of
+            // the acknowledgement does not matter: staleness cannot explain too high an offset.
             "which no client has committed: a consumer that starts there skips messages".to_owned()
         } else {
             return;

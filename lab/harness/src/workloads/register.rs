@@ -52,8 +52,8 @@ impl Workload for Register {
             return read(self.keys.key_to_read(&mut self.rng));
         }
         let (key, value) = self.keys.next_write(&mut self.rng);
-        // Draw all of these even if they are not needed. Otherwise the later requests of a seed
-        // would depend on the replies so far.
+        // Whether a guess is needed depends on the replies so far. All three numbers are drawn in
+        // any case, so that the replies do not shift the later random choices of a seed.
         let is_plain_write = self.rng.chance(0.5);
         let is_guess = self.rng.chance(GUESS_CHANCE);
         let guess = self.rng.below(value) as i64;
@@ -74,6 +74,7 @@ impl Workload for Register {
         Some(read(self.keys.recent_key_to_read(&mut self.rng)))
     }
 
+    /// The operation's result for the history: the value that was read, or an update's argument.
     fn result(
         &mut self,
         _client: usize,
@@ -81,6 +82,8 @@ impl Workload for Register {
         reply: &Reply<'_>,
     ) -> Result<Value, Missing> {
         // The register's value after the operation. A read returns null if it was never written.
+        // The reply to an update has no data, so the value comes from the request: that of a
+        // compare-and-set is `[from, to]`, and that of a write is the number itself.
         let current: Option<i64> = match request.kind {
             "read" => reply.body.get("value").ok_or("an integer \"value\"")?,
             "cas" => request.value[1].as_i64(),
@@ -92,7 +95,8 @@ impl Workload for Register {
         if !request.is_update {
             return Ok(json!(current));
         }
-        // Only successful replies get here, so a compare-and-set has written too.
+        // `next_read` prefers this key. Only successful replies get here, so a compare-and-set has
+        // written too.
         self.keys.last_written = request.key;
         Ok(request.value.clone())
     }

@@ -8,8 +8,8 @@
 //!
 //! An element is *known* once its add, or a read that has it, completes. Its *stable latency* is
 //! the time from then to the start of the last read that lacks it. For example, if an add completes
-//! at 1.0 s and a read sent at 1.3 s is the last without the element, that is 0.3 s. The Gossip
-//! Glomers challenges set limits for this latency.
+//! at 1.0 s and a read sent at 1.3 s is the last without the element, that is 0.3 s. Fly.io's
+//! exercises in distributed systems, Gossip Glomers, set limits for this latency.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,6 +38,7 @@ pub(super) struct Set {
     topology: Option<Topology>,
     /// The element with the value n is at position n.
     elements: Vec<Element>,
+    /// Which clients have made their final read.
     finals: FinalReads,
     /// The sorted result of each node's final read.
     final_members: BTreeMap<usize, Vec<i64>>,
@@ -128,6 +129,7 @@ impl Set {
 
 impl Workload for Set {
     fn setup(&self, nodes: &[String]) -> Option<Request> {
+        // g-set has no topology, and so needs no setup.
         let topology = self.topology?;
         Some(Request::new("topology", json!({"topology": topology.of(nodes)})))
     }
@@ -151,13 +153,15 @@ impl Workload for Set {
         request: &Request,
         reply: &Reply<'_>,
     ) -> Result<Value, Missing> {
-        // Only an add has a value.
+        // The value of an add is its element, and that of a read is null.
         if let Some(added) = request.value.as_u64() {
+            // A read may have shown the element before this reply, and that earlier time counts.
             self.elements[added as usize].known_since.get_or_insert(reply.received);
             return Ok(request.value.clone());
         }
         let mut members = self.parse_members(reply)?;
-        // The history keeps duplicates, because they are a violation.
+        // The history keeps duplicates, because they are a violation that the checker must see.
+        // `record_read` needs distinct members, so they are removed afterwards.
         let result = json!(members);
         members.dedup();
         self.record_read(&members, request, reply);
@@ -172,6 +176,8 @@ impl Workload for Set {
         self.finals.next(client)
     }
 
+    /// Says where the missing elements are, such as "of the 3 elements that some node lacks, n1 has
+    /// 2, no node has 1". An element that some node has was not replicated; the others are lost.
     fn locate_missing(&self, nodes: &[String]) -> Option<String> {
         let missing = self.missing_elements();
         if missing.is_empty() {

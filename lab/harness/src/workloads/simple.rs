@@ -16,15 +16,19 @@ use synod_core::Rng;
 use super::workload::{Missing, Reply, Request, Workload};
 
 /// Converts a reply's field, which may be any JSON, to a string or an integer for the history.
-/// Different values must stay different, or two distinct IDs would count as a duplicate. The
-/// exception is a string that spells another value: `"[1]"` and `[1]` give the same result. Returns
-/// `None` if the reply lacks the field.
+/// Returns `None` if the reply lacks the field.
+///
+/// The checker only tests echoes and IDs for equality, so any other value can be stored as its JSON
+/// text. Equal values should get the same text, or a duplicate ID would be missed. Different values
+/// must get different texts, or two distinct IDs would count as a duplicate. The one exception is a
+/// string that spells another value: `"[1]"` and `[1]` give the same result.
 fn scalar(reply: &Reply<'_>, field: &str) -> Option<Value> {
     match reply.body.get::<Value>(field) {
         Some(value) if value.is_string() || value.is_i64() => Some(value),
         // Printing the parsed value normalizes spaces and the order of fields.
         Some(value) if is_exact(&value) => Some(value.to_string().into()),
-        // Parsing rounds an integer of more than 64 bits, so keep the node's own text.
+        // Parsing turns an integer of more than 64 bits into a rounded float, so two long IDs could
+        // become equal. Keep the node's own text. A missing field gets here too, and has no text.
         _ => reply.body.raw(field).map(Value::from),
     }
 }
@@ -81,7 +85,7 @@ impl Workload for UniqueIds {
 }
 
 /// The final reads of a set, a counter or a bank. One read shows all the data, so each client makes
-/// exactly one.
+/// exactly one. If that read fails, the caller sends it again without asking for a new one.
 #[derive(Default)]
 pub(super) struct FinalReads {
     clients_done: HashSet<usize>,

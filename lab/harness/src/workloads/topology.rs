@@ -4,7 +4,8 @@
 
 use serde_json::Value;
 
-// Doc comments on the variants would become part of `--help`.
+// The names are those of Maelstrom, the test tool whose workloads these are, and so is the default.
+// The variants have plain comments, because doc comments would become part of `--help`.
 #[derive(clap::ValueEnum, Clone, Copy, Debug, Default)]
 pub(crate) enum Topology {
     // The nodes fill a square row by row, and each is linked to those beside, above and below it.
@@ -23,6 +24,7 @@ pub(crate) enum Topology {
 impl Topology {
     /// An object with the names of each node's neighbors, such as `{"n1": ["n2"], "n2": ["n1"]}`.
     pub(super) fn of(self, nodes: &[String]) -> Value {
+        // The grid is the smallest square that holds all nodes, so 5 nodes get 3 columns.
         let grid_columns = (nodes.len() as f64).sqrt().ceil() as usize;
         let mut topology = serde_json::Map::new();
         for (node, name) in nodes.iter().enumerate() {
@@ -42,8 +44,11 @@ impl Topology {
         match self {
             Topology::Grid => {
                 let is_below = high == low + grid_columns;
+                // The last node of a row and the first of the next have consecutive positions, but
+                // are at opposite edges of the grid.
                 let starts_row = high.is_multiple_of(grid_columns);
-                is_below || (high == low + 1 && !starts_row)
+                let is_beside = high == low + 1 && !starts_row;
+                is_below || is_beside
             }
             Topology::Line => high == low + 1,
             Topology::Total => true,
@@ -54,7 +59,8 @@ impl Topology {
     }
 }
 
-/// The parent of a node in a tree that is numbered level by level, as a heap is.
+/// The parent of a node in a tree that is numbered level by level, as a heap is. `node` is the
+/// higher of two positions, so it is never the root, 0.
 fn parent(node: usize, children_per_node: usize) -> usize {
     (node - 1) / children_per_node
 }

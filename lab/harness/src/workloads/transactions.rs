@@ -71,8 +71,9 @@ impl Transactions {
                 Value::Array(list) if list.iter().all(Value::is_i64) => Ok(value),
                 _ => Err("a list of integers or null for each read"),
             },
-            // Maelstrom accepts 0 for a missing key, and many programs rely on that. No write has
-            // the value 0, so it can safely be taken as null.
+            // Programs written for Maelstrom, the origin of these workloads, often return 0 for a
+            // missing key, which Maelstrom accepts. Written values start at 1, so 0 can safely be
+            // taken as null.
             WriteKind::Overwrite if value == 0 => {
                 self.has_read_zero = true;
                 Ok(Value::Null)
@@ -111,6 +112,7 @@ impl Workload for Transactions {
             }
         }
         let request = Request::update("txn", json!({"txn": steps}), steps.into());
+        // A transaction counts as an update only if it writes, and as a query only if it reads.
         Request { is_update, is_query, ..request }
     }
 
@@ -121,8 +123,9 @@ impl Workload for Transactions {
         read_only((0..length).map(|_| self.keys.recent_key_to_read(&mut self.rng)))
     }
 
-    /// The result is the request's own steps, with the values that were read. So a malformed reply
-    /// is reported as such, and cannot appear as an anomaly of isolation.
+    /// Returns the transaction for the history: the request's own steps, with the values that were
+    /// read. If the reply's steps were recorded instead, a reply that drops or changes one would
+    /// look like an anomaly of isolation. Such a reply is reported as malformed.
     fn result(
         &mut self,
         _client: usize,
@@ -143,16 +146,19 @@ impl Workload for Transactions {
                 step[2] = self.normalize_read(value)?;
                 continue;
             }
-            // A reply need not repeat the written value, but it must not name another number.
+            // The step is a write. The reply need not repeat its value, because the history takes
+            // that from the request. But another number contradicts the request.
             if value.is_number() && value != step[2] {
                 return Err(SAME_STEPS);
             }
+            // `next_read` prefers this key.
             self.keys.last_written = key.as_u64();
         }
         Ok(steps.into())
     }
 
-    /// Reads the client's next keys, as many as a transaction may have.
+    /// Reads the client's next keys, as many as a transaction may have. Returns `None` when the
+    /// client has read all keys.
     fn final_read(&mut self, client: usize) -> Option<Request> {
         let keys = (0..self.length_max).map_while(|_| self.keys.next_final_key(client));
         Some(Request { is_final: true, ..read_only(keys)? })

@@ -4,9 +4,9 @@
 //! their operations, which the checker judges. The *load* is the main phase of a run, in which
 //! faults are injected.
 //!
-//! A [`Workload`] does no I/O. `nodes` asks it for a client's next [`Request`], sends that, and
-//! handles errors and timeouts. A successful [`Reply`] goes back to the workload, which extracts
-//! the operation's result for the history.
+//! A [`Workload`] does no I/O. The module `nodes` asks it for a client's next [`Request`], sends
+//! that, and handles errors and timeouts. A successful [`Reply`] goes back to the workload, which
+//! extracts the operation's result for the history.
 
 use std::time::Duration;
 
@@ -21,9 +21,10 @@ pub(crate) struct Request {
     /// The message's `type`.
     pub(crate) kind: &'static str,
     /// The message's body. It is null if there is no message: the operation then concerns only the
-    /// client, and succeeds at once.
+    /// client, and succeeds at once. An example is a Kafka consumer that chooses its logs itself.
     pub(crate) body: Value,
-    /// The operation's name in the history; `None` if the request is not recorded.
+    /// The operation's name in the history, which is usually `kind`. It is `None` for a request
+    /// that the checker does not judge and that is not recorded, such as a setup.
     pub(crate) function: Option<&'static str>,
     /// The register of a lin-kv operation. Other workloads have their keys in `value`.
     pub(crate) key: Option<u64>,
@@ -32,7 +33,8 @@ pub(crate) struct Request {
     /// Whether it counts as a write. Its success is an *acknowledgement*, and a fault can be set to
     /// strike the node right after one.
     pub(crate) is_update: bool,
-    /// Whether its reply shows stored data. A transaction can be both an update and a query.
+    /// Whether its reply shows stored data. Its success then proves that reads work again after a
+    /// fault. A transaction can be both an update and a query.
     pub(crate) is_query: bool,
     /// Whether it is a final read, which is sent after the load to see what data has survived.
     pub(crate) is_final: bool,
@@ -89,7 +91,8 @@ pub(super) type Missing = &'static str;
 /// Clients are numbered from 0, and each has at most one request in flight. The first clients, one
 /// for each node, make the final reads, so there a client's number is also that of its node.
 pub(crate) trait Workload {
-    /// The request that each node gets after every `init`, if the workload needs one.
+    /// The request that each node gets after `init`, the first message to a new process, if the
+    /// workload needs one. A restarted node may have forgotten its setup, and so gets it again.
     fn setup(&self, _nodes: &[String]) -> Option<Request> {
         None
     }
@@ -97,7 +100,8 @@ pub(crate) trait Workload {
     /// A client's next request during the load.
     fn next(&mut self, client: usize) -> Request;
 
-    /// The next request of a client that only reads; `None` if there is nothing to read. The
+    /// The next request of a client that only reads; `None` if there is nothing to read. Such
+    /// clients look for stale reads during a fault, when the others may all hang in a write. The
     /// default suits a set, a counter and a bank. Echo and unique-ids have no such clients.
     fn next_read(&mut self, _client: usize) -> Option<Request> {
         Some(Request::read_all())
@@ -112,7 +116,8 @@ pub(crate) trait Workload {
         reply: &Reply<'_>,
     ) -> Result<Value, Missing>;
 
-    /// A request that a client sends right after its last one, without waiting for its turn.
+    /// A request that a client sends right after its last one, without the pause that `--rate`
+    /// imposes. A Kafka consumer uses it to commit what it has just polled.
     fn follow_up(&mut self, _client: usize) -> Option<Request> {
         None
     }
@@ -127,7 +132,8 @@ pub(crate) trait Workload {
         None
     }
 
-    /// Lets the final reads start again. Only workloads whose final reads may be stale need it.
+    /// Lets the final reads start again, because they lacked a write that may still appear. Only
+    /// workloads whose final reads may be stale need it.
     fn repeat_final_reads(&mut self) {}
 
     /// Says which of these nodes have the data that some final read lacks; `None` if none lacks

@@ -46,7 +46,9 @@ struct Write {
     /// Who sent the write to which node, and when. It is `None` if only reads have mentioned the
     /// value: its write is in flight, has failed, or was never sent.
     origin: Option<Origin>,
+    /// Whether the write has succeeded. Otherwise it may take effect at any time, or never.
     is_acknowledged: bool,
+    /// Whether any read, final or not, has returned the value.
     was_read: bool,
 }
 
@@ -96,7 +98,8 @@ impl Writes {
     }
 
     /// Compares the write of `value` by `origin` with the final reads of its key.
-    /// `newest_survivor` is the result of [`Writes::start_of_newest_survivor`].
+    /// `newest_survivor` is the start of the newest write that a final read of any key has
+    /// returned; `None` if they have returned none.
     fn presence(
         &self,
         record: &KeyRecord,
@@ -133,10 +136,9 @@ impl Writes {
         }
         // Nothing deletes a register, so one without a value has lost all its writes.
         let Some(final_value) = read.values.first() else { return false };
-        // The register's final value may have replaced this write, unless it is certainly older.
-        // That is known only if the final value's write was acknowledged: without an
-        // acknowledgement, a write may take effect at any later time. A value that nobody wrote
-        // proves no loss either, and is left to the checker.
+        // The final value proves a loss only if it is certainly older than this write, which needs
+        // an acknowledgement: without one, the final value may have taken effect at any later time.
+        // A value that nobody wrote proves no loss either, and is left to the checker.
         let Some(Write { origin: Some(final_write), is_acknowledged: true, .. }) =
             record.writes.get(final_value)
         else {
@@ -147,8 +149,10 @@ impl Writes {
         // are still expected to keep their order.
         let must_keep_order =
             self.freshness == Freshness::Current || final_write.node == origin.node;
+        // This is false if the two writes overlap, and so also if they are the same write.
         let final_value_is_older = final_write.time.end < origin.time.start;
-        !(must_keep_order && final_value_is_older)
+        let proves_write_missing = must_keep_order && final_value_is_older;
+        !proves_write_missing
     }
 
     /// A *survivor* is a write that some final read has returned. This is the time at which the
@@ -243,6 +247,8 @@ fn integers(value: &Value) -> Vec<i64> {
 
 impl Ledger for Writes {
     fn record(&mut self, request: &Request, result: Option<&Value>, origin: &Origin) {
+        // Without a result, the request's argument still shows what may have been written. Its
+        // reads have null as their value, and so mark nothing as read.
         for access in accesses(request, result.unwrap_or(&request.value)) {
             let record = self.keys.entry(access.key).or_default();
             let mut values = integers(access.value);
@@ -294,6 +300,7 @@ impl Ledger for Writes {
             }
         }
         audit.lost = lost.len() as u64;
+        // The verdict describes only one loss, that of the write that was acknowledged first.
         if let Some(first) = lost.iter().min_by_key(|write| write.origin.time.end) {
             self.describe_loss(&mut audit, first, nodes);
         }
