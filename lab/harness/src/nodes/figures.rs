@@ -14,7 +14,8 @@ use super::run::ProgramRun;
 use crate::coverage;
 use crate::outcome::{Figure, counted};
 
-/// From this many messages or log lines a second, on average, a node gets a warning for flooding.
+/// A node that sends more messages a second than this, on average, gets a warning for flooding. The
+/// same applies to its log lines.
 const FLOOD_RATE: f64 = 10_000.0;
 
 /// A high `--rate` raises the threshold for that warning to this many messages or log lines for
@@ -56,7 +57,8 @@ impl ProgramRun<'_> {
         Figure { name: "requests", lines, json: by_type.into() }
     }
 
-    /// The traffic. Its `per_operation` is Maelstrom's `msgs-per-op` among the servers. As in
+    /// The traffic of a run that took `seconds`. Its `per_operation` is the measure that Maelstrom,
+    /// the test tool whose protocol the nodes speak, calls `msgs-per-op` among the servers. As in
     /// Maelstrom, "servers" here means all nodes and services, also without `--server`.
     fn messages_figure(&self, seconds: f64) -> Figure {
         let traffic = &self.network.traffic;
@@ -92,9 +94,9 @@ impl ProgramRun<'_> {
         let flood_rate = FLOOD_RATE.max(FLOOD_PER_REQUEST * self.program.rate);
         for (index, node) in self.nodes.iter().enumerate() {
             self.warnings.extend(message_flood_warning(node, seconds, flood_rate));
-            // The messages of a node's processes are counted together, but each process has its own
-            // log. With `--server`, these *endpoints* are its client processes. The log of the
-            // server itself is not examined here.
+            // With `--bin`, a node has one process. With `--server`, it has several client
+            // processes, its *endpoints*. Their messages are all counted in `node`, but each has
+            // its own log. The log of the server itself is not examined here.
             let processes = self.endpoints_of_node(index).map(|endpoint| self.endpoint(endpoint));
             let log_warning = log_flood_warning(processes, seconds, flood_rate);
             self.warnings.extend(log_warning);
@@ -104,8 +106,11 @@ impl ProgramRun<'_> {
         self.warnings.extend(self.disk_warnings());
         self.warnings.extend(self.overlap_warning());
         self.warnings.extend(self.durability_warning());
-        // A *miss* is a command or a clock fault that has had no effect.
+        // A *miss* is a clock fault, or a fault that runs the user's command, that has had no
+        // effect. Without a warning, the user would think that the fault was tested.
         self.warnings.extend(self.nemesis.misses.iter().map(|(_, reason)| reason.clone()));
+        // A client program that exits is not the server's fault, so the run restarts it and
+        // continues. The user still needs to know, because the exit has interrupted its requests.
         for (name, server) in self.program.nodes.iter().zip(&self.servers) {
             if server.client_exits > 0 {
                 let times = counted(server.client_exits, "time");

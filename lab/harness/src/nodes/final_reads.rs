@@ -1,9 +1,10 @@
-//! One pass of the final reads, which ask the nodes for their data after all faults have ended. A
-//! write that they lack may be lost. [`super::phases`] decides when a pass starts, and repeats it.
+//! One pass of the final reads, which ask the nodes for their data after all faults have ended. An
+//! acknowledged write that these reads lack may have been lost. [`super::phases`] decides when a
+//! pass starts, and repeats it.
 //!
-//! The workload supplies each node's reads. A node's own client, which has the same position as the
-//! node, sends them one after another. All nodes are read at the same time. A read that fails is
-//! repeated, so that one late election does not leave the run without a verdict.
+//! The workload supplies each node's reads. The node's own client, `clients.all[node]`, sends them
+//! one after another. All nodes are read at the same time. A read that fails is repeated, so that
+//! one late election does not leave the run without a verdict.
 //!
 //! `FinalReaders` says who must answer: `All` nodes, or `Any` one, for workloads in which followers
 //! may refuse. A node is *abandoned* if the run has given up restarting its server.
@@ -14,11 +15,12 @@ use super::node::Stage;
 use super::run::{ProgramRun, Step};
 use crate::workloads::FinalReaders;
 
-/// How often a final read is tried. More attempts would outlast a longer election, but delay the
-/// verdict on a node that hangs.
+/// How often a final read is tried. The number is a trade: with more attempts a read would survive
+/// a longer election, but the verdict on a node that hangs would come later.
 const FINAL_ATTEMPTS: u32 = 3;
 
-/// The wait before a failed final read is repeated.
+/// The wait before a failed final read is repeated. Without it, a node that refuses at once during
+/// an election would use up all attempts before the election ends.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The progress of one node's final reads.
@@ -52,6 +54,7 @@ impl ProgramRun<'_> {
         readers: FinalReaders,
         time_limit: Duration,
     ) -> Step<Option<String>> {
+        // The timeout clock leaves out waits for a CPU, so a busy machine does not use up the time.
         let end = self.timeout_clock() + time_limit;
         // Where followers may refuse, only the nodes that have served since the faults are asked.
         // If that is no node, the pass is empty and reports no failure. The caller reports the
@@ -77,6 +80,8 @@ impl ProgramRun<'_> {
                     }
                 }
             }
+            // The event loop delivers the replies and times out the reads. It returns at its next
+            // periodic tick at the latest, so the retries need no timer of their own.
             self.turn(Duration::MAX)?;
         }
         let has_enough_answers = readers == FinalReaders::Any && failed.len() < asked;
@@ -86,17 +91,20 @@ impl ProgramRun<'_> {
         self.judge_failed_readers(readers, &failed)
     }
 
-    /// Ends the run if one of these nodes hangs. Otherwise returns the first failure, if there is
-    /// one, and makes warnings of the others.
+    /// Ends the run if one of the `failed` nodes hangs. Otherwise returns the first failure, if
+    /// there is one. A verdict has only one reason, so the other failures become warnings.
     fn judge_failed_readers(
         &mut self,
         readers: FinalReaders,
         failed: &[FailedReader],
     ) -> Step<Option<String>> {
         // Silence proves a hang only if the workload requires every node to answer. Otherwise a
-        // node may be waiting for a leader. With `--server`, the client may be the silent one.
+        // node may be waiting for a leader. With `--server` it proves nothing either, because the
+        // client program may be what hangs.
         let silence_proves_hang = readers == FinalReaders::All && self.servers.is_empty();
         if silence_proves_hang {
+            // `unanswered` is a request that has timed out since the node's last reply. A node that
+            // has refused its reads with errors has none, and does not hang.
             let nodes = failed.iter().map(|reader| reader.node);
             let silent = nodes.filter(|&node| self.nodes[node].unanswered.is_some());
             // The others may only be waiting for the node that fell silent first.
@@ -126,16 +134,19 @@ impl ProgramRun<'_> {
         now: Duration,
     ) -> Step<FinalReadStatus> {
         let node = reader.node;
-        // An abandoned node will never answer. Its loss was reported when it was abandoned.
+        // An abandoned node will never answer, so the pass does not wait for it. A failure or a
+        // warning was recorded when the node was abandoned.
         if self.is_abandoned(node) {
             return Ok(FinalReadStatus::Done);
         }
         let client = &mut self.clients.all[node];
+        // Wait for the reply to the last read, or for a node that is being restarted.
         if client.pending.is_some() || self.nodes[node].stage != Stage::Ready {
             return Ok(FinalReadStatus::InProgress);
         }
         if let Some((_, error)) = &client.failed {
-            // A failure is counted once, when it is first seen.
+            // Every turn of the event loop comes here until the retry is due, but only the first
+            // one may count the failure.
             if reader.retry_at.is_none() {
                 reader.failures += 1;
                 if reader.failures == FINAL_ATTEMPTS {

@@ -17,7 +17,8 @@ const CALLS_EXPONENT: f64 = 11.0;
 
 /// Draws the number of writes and syncs after which the power fails. Some servers make ten calls
 /// during their first start and others thousands, so the exponent is drawn instead of the number.
-/// Squaring favors small counts further, because those interrupt every server.
+/// Squaring favors small counts further, because a small count is reached by every server. About
+/// half of all draws are 6 or less.
 fn draw_call_count(rng: &mut Rng) -> u64 {
     let exponent = rng.unit().powi(2) * CALLS_EXPONENT;
     exponent.exp2() as u64
@@ -34,6 +35,7 @@ impl ProgramRun<'_> {
             let random_node = rng.below(self.nodes.len() as u64) as usize;
             for node in 0..self.nodes.len() {
                 let name = &self.nodes[node].name;
+                // A fault's *aim* says how it chooses its target.
                 let is_target = match &fault.aim {
                     Aim::All => true,
                     Aim::Node(target) => target == name,
@@ -44,7 +46,8 @@ impl ProgramRun<'_> {
                     continue;
                 }
                 self.disk_of(node).stall_after(draw_call_count(&mut rng));
-                // From its moment on, it is an ordinary power loss of this node.
+                // Once the disk has stalled, the fault is executed as an ordinary power loss of
+                // this node.
                 let aim = Aim::Node(name.clone());
                 let fault = Fault { kind: FaultKind::Power, aim, ..fault.clone() };
                 self.startup_losses.push(StartupLoss { node, fault });
@@ -52,18 +55,22 @@ impl ProgramRun<'_> {
         }
     }
 
-    /// Cuts the power of the nodes that have reached their moment, or that have become ready before
-    /// it. A node that needs fewer calls than were drawn would otherwise never get its fault.
+    /// Cuts the power of each planned node whose disk has stalled, or that has finished its start
+    /// without a stall. A node that needs fewer calls than were drawn would otherwise never get its
+    /// fault.
     pub(super) fn cut_power_at_startup(&mut self) -> Step {
         for loss in std::mem::take(&mut self.startup_losses) {
+            // In both stages the node has answered `init`, so its first start is over.
             let is_ready = matches!(self.nodes[loss.node].stage, Stage::Initialized | Stage::Ready);
             if !is_ready && !self.disk_activity(loss.node).is_stalled {
                 self.startup_losses.push(loss);
                 continue;
             }
+            // `start_fault` appends the fault to `started`. Its `None` says that the fault has not
+            // waited for a node to choose as its target: the aim names the node.
             let fault_index = self.nemesis.started.len();
             self.start_fault(&loss.fault, None)?;
-            // The report calls the fault by the name that the user has asked for.
+            // The fault was started as `power`, but the user has asked for `startup-power`.
             let report = &mut self.nemesis.started[fault_index].report;
             report.title = FaultKind::StartupPower.name().to_owned();
         }

@@ -15,7 +15,8 @@ pub fn line(bytes: &[u8]) {
     if let Ok(parsed) = message::Message::parse(&line) {
         assert!(serde_json::from_str::<IgnoredAny>(&line).is_ok(), "only JSON is accepted");
         assert!(serde_json::from_str::<IgnoredAny>(parsed.body).is_ok(), "the body is one value");
-        // Any label is acceptable. The call only must not panic.
+        // `label` guesses the message's `type` without parsing the body. Any guess is acceptable,
+        // so this only checks that the call does not panic.
         message::label(parsed.body);
     }
 }
@@ -23,7 +24,8 @@ pub fn line(bytes: &[u8]) {
 /// Parses any bytes as an Ethernet frame from a server.
 ///
 /// # Panics
-/// If the parser returns a payload that is not the end of the frame.
+/// If the parser returns a payload that is not the end of the frame. It must only strip headers
+/// from the front.
 pub fn frame(bytes: &[u8]) {
     if let Some(Frame::Packet(packet)) = Frame::parse(bytes) {
         assert!(bytes.ends_with(packet.payload), "the data is the end of the frame");

@@ -5,9 +5,10 @@
 //! restart, and neither is part of the history. The node's [`Stage`] goes from `Starting` through
 //! `Initialized` to `Ready`.
 //!
-//! An *endpoint* is a node, or with `--server` one of the node's
-//! [extra client processes](super::client_processes). An extra client needs only `init`. A node's
-//! own client has the same position as the node.
+//! An *endpoint* is a process that gets requests: a node's program, or with `--server` one of the
+//! node's [extra client processes](super::client_processes). An extra client needs only `init`. A
+//! *client* is the sender of requests within the test. `clients.all[node]` is the node's own
+//! client, which sends it `init` and the setup.
 
 use serde_json::json;
 
@@ -30,7 +31,8 @@ impl ProgramRun<'_> {
             return false;
         }
         // At the start of the run, the setup waits until no node has `init` in flight, because a
-        // node may react to it by calling its peers. A restarted node gets it at once.
+        // node may react to its setup by calling its peers. A restarted node gets its setup at
+        // once.
         self.nodes[node].was_killed || self.nodes.iter().all(|other| other.stage != Stage::Starting)
     }
 
@@ -51,6 +53,7 @@ impl ProgramRun<'_> {
         self.nodes[node].stage = Stage::Ready;
         self.nodes[node].release_peer_messages();
         if let Some(server) = self.servers.get_mut(node) {
+            // The node's extra clients wait for this sign that the server works.
             server.has_served = true;
         }
     }
@@ -59,6 +62,7 @@ impl ProgramRun<'_> {
     pub(super) fn on_handshake_reply(&mut self, endpoint: usize, completion: &Completion) -> Step {
         let node = self.node_of_endpoint(endpoint);
         let client = self.first_client_of(endpoint);
+        // The caller has matched the reply to this client's request, so one is pending.
         let Some(pending) = self.clients.all[client].pending.take() else { return Ok(()) };
         if let Completion::Failed(error) | Completion::Unknown(error) = completion {
             let what = format!("answered {} with {error}", pending.request.kind);
@@ -71,25 +75,26 @@ impl ProgramRun<'_> {
             return Ok(());
         }
         let now = self.now();
-        // This shows that `init` works again, so a client process that hangs in a read may be
-        // replaced.
+        // During a fault, a client process that hangs in a read is kept, because its replacement
+        // might hang in `init`. `last_init` shows that a replacement could start by now.
         if let Some(server) = self.servers.get_mut(node) {
             server.last_init = now;
         }
-        // The setup concerns the node, and the node's first process sends it.
+        // An extra client is ready without the setup, which the node gets through its first
+        // process.
         if let Some(extra) = self.extra_client_index(endpoint) {
             self.extra_clients[extra].process.stage = Stage::Ready;
             self.extra_clients[extra].retry_at = None;
             return Ok(());
         }
 
-        // A starting node has answered `init`. Any other has answered the setup.
+        // In the stage `Starting`, the reply is to `init`. In any other stage it is to the setup.
         match self.nodes[node].stage {
             Stage::Starting => self.nodes[node].stage = Stage::Initialized,
             _ => self.set_ready(node),
         }
-        // A restarted node needs neither of the two steps below, because its setup waits for no
-        // other node.
+        // At the start of the run, every setup waits until all nodes have answered `init`, so the
+        // two steps below help the remaining nodes to answer. A restarted node waits for no other.
         let is_first_start = !self.nodes[node].was_killed;
         if is_first_start {
             self.extend_init_deadlines();
@@ -105,7 +110,7 @@ impl ProgramRun<'_> {
     /// at once slow each other down, so each success extends the wait for the others.
     fn extend_init_deadlines(&mut self) {
         let deadline = self.timeout_clock() + self.program.init_timeout;
-        // `zip` ends with the nodes' own clients, which come first.
+        // The first clients are the nodes' own, in the order of the nodes. `zip` stops after them.
         for (client, node) in self.clients.all.iter_mut().zip(&self.nodes) {
             if node.stage == Stage::Starting
                 && let Some(pending) = &mut client.pending

@@ -1,7 +1,7 @@
 //! Writes the operations of the clients to `history.jsonl`, as the events that `synod check` reads,
 //! and counts them.
 //!
-//! An operation has two events, as in Jepsen: `invoke`, and then `ok`, `fail` or `info`. The last
+//! An operation has two events, as in Jepsen: `invoke`, and then `ok`, `fail` or `info`. `info`
 //! stands for an unknown outcome. A `process` is the client's name in the history, such as `c7@n2`.
 //!
 //! The file and the counts do not cover the same requests. A request without a `function`, the
@@ -32,7 +32,9 @@ pub(super) enum Completion {
     /// A compare-and-set found another value, or none. That is a result, and not an outage.
     Mismatch {
         error: String,
-        /// What it observed, `absent` or `mismatch`, if the checker is to judge that.
+        /// What it observed: `absent` for no value, or `mismatch` for another value. The checker
+        /// verifies that observation. It is `None` unless the register must be linearizable,
+        /// because no weaker model says what a failed comparison may see.
         refusal: Option<&'static str>,
     },
     /// It definitely did not happen.
@@ -42,7 +44,7 @@ pub(super) enum Completion {
 }
 
 impl Completion {
-    /// Whether the node has executed the request and told its result.
+    /// Whether the node has executed the request and reported its result.
     pub(super) fn has_result(&self) -> bool {
         matches!(self, Completion::Ok(_) | Completion::Mismatch { .. })
     }
@@ -97,7 +99,7 @@ pub(super) struct History {
     file: HistoryFile,
     /// How many events the file has.
     lines: u64,
-    /// The size of the file.
+    /// The size of the file, which the load compares with `HISTORY_BYTES_MAX`.
     pub(super) bytes: usize,
     /// The counts for each type of request.
     pub(super) tallies: BTreeMap<&'static str, Tally>,
@@ -143,6 +145,7 @@ impl History {
         sent: Duration,
         now: Duration,
     ) -> anyhow::Result<()> {
+        // A request without a body has not reached a node, so its success would flatter the counts.
         if !request.body.is_null() {
             let tally = self.tallies.entry(request.kind).or_default();
             tally.record(process, completion, now.saturating_sub(sent));
@@ -168,7 +171,8 @@ impl History {
         self.write(process, event_type, request, value, &extra_fields, now)
     }
 
-    /// Appends one event. `extra_fields` is JSON text in which each field starts with a comma.
+    /// Appends one event, unless the request has no `function` and so stays out of the history.
+    /// `extra_fields` is JSON text in which each field starts with a comma.
     fn write(
         &mut self,
         process: &str,
@@ -186,11 +190,14 @@ impl History {
         // mark only on `read`, so a final transaction or poll does not get it.
         let is_final_read = request.is_final && request.kind == "read";
         let final_mark = if is_final_read { r#","final?":true"# } else { "" };
+        // The strings need no JSON escaping. `event_type` and `function` are fixed words, and a
+        // node name, which is part of `process`, may have only letters, digits, `-`, `_` and `.`.
         let line = format!(
             r#"{{"index":{index},"time":{time},"process":"{process}","type":"{event_type}","f":"{function}"{key},"value":{value}{final_mark}{extra_fields}}}"#
         );
         self.lines += 1;
         self.bytes += line.len() + 1;
+        // `write` only remembers an error, and `check` returns it.
         self.file.write(&line);
         self.file.check().with_context(|| format!("cannot write {}", self.path.display()))
     }

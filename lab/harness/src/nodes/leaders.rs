@@ -1,16 +1,17 @@
 //! Recognizes a change of leadership from the traffic alone, so that faults can aim at a new leader
 //! without knowing the protocol. The heuristic is our own. A wrong guess only wastes a fault.
 //!
-//! A leader keeps broadcasting one type of message, which so becomes the most common broadcast: the
-//! *heartbeat*. A node that starts to send that type is the new leader, and is known before its
-//! first such message arrives. In Raft, for example, n2's vote requests change nothing, but its
-//! first append makes it the leader. The isolated n1 keeps sending appends too. It counts again
-//! only after it has broadcast something else, as it does in its next election.
+//! A leader keeps broadcasting one type of message, so the type that is broadcast most often is
+//! taken for the *heartbeat*. A node that starts to send that type is the new leader, and is known
+//! before its first heartbeat arrives. In Raft, for example, n2's vote requests change nothing, but
+//! its first append makes it the leader. The former leader n1 may be isolated, and keep sending
+//! appends too. It can become the leader again only after it has broadcast another type, as it does
+//! in its next election.
 //!
 //! A message costs a search of its body and a few hash lookups.
 //!
-//! Packets have no types, so among servers the new leader is the node that has clearly become the
-//! busiest.
+//! Real servers (`--server`) exchange packets, which have no types. Among them, the new leader is
+//! the node that has clearly become the busiest.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -55,7 +56,8 @@ struct Broadcasts {
 }
 
 impl Broadcasts {
-    /// Counts a broadcast of the type `label`. `key` is the same text, which saves an allocation.
+    /// Counts a broadcast of the type `label`. `key` is an owned copy of `label` that the caller
+    /// has left over, so the map gets its key without an allocation.
     fn count(&mut self, label: &str, key: String) {
         // A program may put anything into `type`, and must not fill the memory that way.
         if self.counts.len() >= TYPES_MAX && !self.counts.contains_key(label) {
@@ -87,6 +89,7 @@ impl Leaders {
         }
         let label = message::label(body);
         let sender = self.senders.entry(from).or_default();
+        // A broadcast is recognized by comparing each message with its sender's previous one.
         let message = SentMessage { label: label.to_owned(), to, time: now };
         let last = std::mem::replace(&mut sender.last, message);
         let is_broadcast = last.label == label && last.to != to && now - last.time < BROADCAST_GAP;
@@ -107,12 +110,13 @@ impl Leaders {
         }
         sender.acts_as_leader = true;
         let previous_leader = self.current.replace(from);
-        // A leader that has broadcast another type in between is not a new leader.
+        // The current leader comes here too, if it has broadcast another type between two
+        // heartbeats. That is no change of leadership.
         previous_leader != Some(from)
     }
 
-    /// Notes how many packets each server has sent recently. Returns the server that has just
-    /// overtaken the leader, if one has.
+    /// Takes the number of packets that each server has sent recently, by node. Returns the server
+    /// that has just overtaken the leader, if one has.
     pub(super) fn observe_activity(&mut self, activity: &[u64]) -> Option<usize> {
         let busiest = (0..activity.len()).max_by_key(|&node| activity[node])?;
         // Before the first leader is known, any server with more than a few packets becomes it.
@@ -127,7 +131,8 @@ impl Leaders {
 }
 
 fn is_reply(body: &str) -> bool {
-    // The search saves parsing most bodies.
+    // Most bodies lack this text, and need no parsing. The others do, because the text may be in a
+    // nested object.
     if !body.contains("\"in_reply_to\"") {
         return false;
     }

@@ -31,7 +31,7 @@ enum Setting {
 
 impl Setting {
     /// The separate patterns. No log line has a line break, so each line of a text is a pattern of
-    /// its own.
+    /// its own. A blank line is skipped, because an empty pattern would match everything.
     fn patterns(&self) -> Vec<String> {
         match self {
             Setting::Text(text) if is_verbose(text) => vec![text.clone()],
@@ -57,8 +57,8 @@ fn is_verbose(pattern: &str) -> bool {
 }
 
 /// Whether the text of a server file has several lines under `fatal-log` that YAML joins into one.
-/// The patterns `PANIC` and `TRAP` would become `PANIC TRAP`, and the parsed value does not show
-/// that.
+/// The lines `PANIC` and `TRAP` would become the single pattern `PANIC TRAP`, which matches neither
+/// word alone. The parsed value does not show that, so the raw text is examined.
 pub(super) fn is_folded(file: &str) -> bool {
     let mut lines = file.lines().skip_while(|line| !line.starts_with("fatal-log:"));
     let Some((_, first)) = lines.next().and_then(|line| line.split_once(':')) else { return false };
@@ -66,7 +66,8 @@ pub(super) fn is_folded(file: &str) -> bool {
     let below_key = lines.take_while(|line| line.is_empty() || line.starts_with([' ', '#']));
     let mut value = Vec::new();
     for line in std::iter::once(first).chain(below_key).map(str::trim) {
-        // `>` only announces a block whose lines are joined.
+        // Only the lines with text of the value count. `#` starts a comment, and `>` only announces
+        // a block whose lines are joined.
         if !line.is_empty() && !line.starts_with(['#', '>']) {
             value.push(line);
         }
@@ -92,13 +93,15 @@ pub(super) fn without_colors(line: &str) -> Cow<'_, str> {
 
 /// The rest of a text that starts with an escape sequence without its ESC: `ok` for `[1;31mok`.
 fn after_escape_sequence(text: &str) -> &str {
-    // A sequence ends with its first character that is not a parameter byte (`0` to `?`) or an
-    // intermediate byte (space to `/`). Only a sequence that starts with `[` has parameters.
+    // A sequence has intermediate bytes (space to `/`), and then one final byte, such as `m`. If it
+    // starts with `[`, it may have parameter bytes (`0` to `?`) too. The two ranges are adjacent,
+    // so space to `?` covers both.
     let from_final_byte = match text.strip_prefix('[') {
         Some(control) => control.trim_start_matches(|letter| matches!(letter, ' '..='?')),
         None => text.trim_start_matches(|letter| matches!(letter, ' '..='/')),
     };
     let mut letters = from_final_byte.chars();
+    // The final byte belongs to the sequence too.
     letters.next();
     letters.as_str()
 }
@@ -117,7 +120,8 @@ impl TryFrom<Setting> for LogPattern {
         if patterns.is_empty() {
             return Err("the field fatal-log has no pattern".to_owned());
         }
-        // The automaton of a short pattern can be exponentially large.
+        // The automaton of a short pattern can be exponentially large, so each stage of its
+        // construction gets a limit on memory.
         let limit = Some(PATTERN_BYTES_MAX);
         let automaton = dense::Builder::new()
             .configure(dense::Config::new().dfa_size_limit(limit).determinize_size_limit(limit))
@@ -158,6 +162,7 @@ impl LogPattern {
     }
 
     fn is_found_in(&self, text: &str) -> bool {
+        // The position of the match does not matter, so the search stops at the first sign of one.
         let input = Input::new(text).earliest(true);
         // A search can fail only in an automaton that gives up at some bytes, as one with Unicode
         // word boundaries does. This one is built without Unicode.

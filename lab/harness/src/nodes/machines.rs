@@ -20,12 +20,16 @@ use synod_rig::host::{Host, NOBODY, Temporary, User};
 
 use super::program::Program;
 
-/// How much of a script is searched for the paths that it needs.
+/// How much of a script is searched for the paths that it needs. The limit keeps a huge file from
+/// being read whole.
 const SCRIPT_BYTES: u64 = 64 << 10;
 
 /// The machine of one node.
 struct Machine {
+    /// Its private `/tmp`, `/var/tmp` and `/dev/shm`.
     temporary: Temporary,
+    /// Who runs its server: `Unchanged` is the user of the test, and `Nobody` replaces it once the
+    /// server has refused to run as root.
     user: User,
 }
 
@@ -45,6 +49,8 @@ pub(super) struct Machines {
 impl Machines {
     /// Creates the machines in `run`, the directory of a run.
     pub(super) fn new(program: &Program, run: &Path) -> Result<Machines> {
+        // The value exists before its directories do, so that its `drop` removes them if a later
+        // step fails.
         let mut machines = Machines::default();
         machines.directory = run.canonicalize()?.join("temporary");
         machines.shared = Temporary::entries_named_in(&text_with_needed_paths(program, run)?);
@@ -64,9 +70,10 @@ impl Machines {
     /// it runs, and is `None` where namespaces are forbidden. The shell sees `hosts_file` as
     /// `/etc/hosts`.
     ///
-    /// The number after the last node's stands for a client. Each client process gets a new
-    /// machine, because processes in different PID namespaces can have the same ID, and a JVM names
-    /// a file in `/tmp` after its ID.
+    /// A `number` equal to the count of nodes stands for a client. Each client process gets a new
+    /// machine, because its files could otherwise collide with another client's. For example, a JVM
+    /// names a file in `/tmp` after its process ID, and processes in different PID namespaces can
+    /// have the same ID.
     pub(super) fn shell(
         &self,
         number: usize,
@@ -104,7 +111,8 @@ impl Machines {
         self.nodes[node].user = user;
     }
 
-    /// Empties the temporary directories of a node, if it is a server.
+    /// Empties the temporary directories of a node, as a reboot does. With `--bin` a node has no
+    /// machine, and nothing happens.
     pub(super) fn reboot(&self, node: usize) -> Result<()> {
         let Some(machine) = self.nodes.get(node) else { return Ok(()) };
         machine.temporary.clear().context("cannot empty a node's temporary directories")
@@ -125,13 +133,15 @@ fn text_with_needed_paths(program: &Program, run: &Path) -> Result<String> {
     let mut paths =
         vec![std::path::absolute(run)?, std::env::current_exe()?, file.directory.clone()];
     paths.extend(program.arguments.iter().map(PathBuf::from));
-    // The other files in the server file's directory count too. They may be links to a build, or
-    // that directory may be /tmp itself.
+    // The server file's neighbors count too. They may be scripts that name further paths, or links
+    // to a build. And if the server file is in `/tmp` itself, each neighbor is an entry that would
+    // be hidden.
     if let Ok(neighbors) = fs::read_dir(&file.directory) {
         paths.extend(neighbors.flatten().map(|entry| entry.path()));
     }
     for (name, value) in std::env::vars_os() {
-        // These two name a directory without a sign that the server needs it.
+        // `TMPDIR` is the user's own temporary directory, and `OLDPWD` is the shell's previous
+        // directory. Both may be in `/tmp`, but neither is a sign that the server needs it.
         if name != "TMPDIR" && name != "OLDPWD" {
             paths.extend(std::env::split_paths(&value));
         }
@@ -150,7 +160,8 @@ fn text_with_needed_paths(program: &Program, run: &Path) -> Result<String> {
     Ok(lines.join("\n"))
 }
 
-/// The start of a file, if it is a script.
+/// The start of a file, if it is a script. Most of the paths are only guesses, so one that cannot
+/// be read is no error.
 fn read_script(path: &Path) -> Option<String> {
     // Opening a named pipe, or reading from a terminal, would block.
     if !path.is_file() {

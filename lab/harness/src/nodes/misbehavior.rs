@@ -24,7 +24,8 @@ impl NodeProcess {
     }
 
     /// Says since when the node has not answered. It continues a sentence that starts with "it".
-    /// Call it only for a node that has an `unanswered` request.
+    /// Call it only for a node that has an `unanswered` request, one that has timed out since the
+    /// node's last reply. For any other node the text would name an empty request at 0 s.
     pub(super) fn describe_unanswered(&self) -> String {
         let UnansweredRequest { sent, body } = self.unanswered.clone().unwrap_or_default();
         format!("has answered no request since this one at {:.2} s: {body}", sent.as_secs_f64())
@@ -32,6 +33,7 @@ impl NodeProcess {
 
     /// The end of a sentence that suggests why the node seems to hang. It is empty if nothing does.
     fn hint_for_hang(&self, now: Duration) -> String {
+        // This is the output after the last newline.
         let partial = self.partial_line();
         // A *stray* is a message to a client that matches no request.
         let stray = &self.last_stray;
@@ -39,9 +41,9 @@ impl NodeProcess {
             return "; it has printed nothing (flush standard output after each message)"
                 .to_owned();
         }
-        // An unfinished line is no mistake in a node that is in the middle of printing, so this
-        // hint comes before the next one. A stray is a better hint than the fact that the node
-        // keeps printing.
+        // The order of the remaining hints matters. A node that keeps printing often has an
+        // unfinished line just by chance, so it must not be told that it lacks a newline. But if it
+        // has sent a stray, that it keeps printing explains nothing, and a later hint is given.
         let keeps_printing = self.sent_messages > 0 && now < self.last_output + RECENT_OUTPUT;
         if keeps_printing && stray.is_empty() {
             let messages = counted(self.sent_messages, "message");
@@ -61,8 +63,9 @@ impl NodeProcess {
 }
 
 impl ProgramRun<'_> {
-    /// Ends the run because of a node or a client process, with a failure of this `class`. `what`
-    /// continues a sentence that starts with the node's name.
+    /// Ends the run with a failure of this `class`. `endpoint` is the process to blame: a node, or
+    /// with `--server` one of its client processes. `what` continues a sentence that starts with
+    /// the node's name.
     pub(super) fn blame(&self, endpoint: usize, class: &'static str, what: &str) -> Stop {
         let sentence = format!("{} {what}", self.endpoint(endpoint).name);
         let mut verdict = TrialVerdict::new(Validity::Invalid(class), sentence);

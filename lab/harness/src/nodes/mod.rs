@@ -115,12 +115,15 @@ impl Program {
                 program.namespace_error = Some(format!("{error:#}"));
             }
             kinds.extend(DISK_FAULTS);
-            // `--nemesis all` leaves out the faults that this system forbids. `obstacle` ignores
-            // the target, so `Aim::Random` is only a placeholder, here and below. With `--bin` the
-            // test routes the messages itself, so no system forbids the common faults.
+            // `--nemesis all` leaves out the faults that this system forbids. Only servers need
+            // this check: with `--bin` the test routes the messages itself, so the common faults
+            // always work. `obstacle` ignores the target, so `Aim::Random` is only a placeholder,
+            // here and below.
             kinds.retain(|kind| program.obstacle(*kind, &Aim::Random).is_none());
             kinds.extend(program.own_fault_kinds()?);
 
+            // `resolve` has assumed one client for each node. Servers get more by default, because
+            // their run passes only if some operations overlap.
             let default = Concurrency::PerNode(client_processes::CLIENTS_PER_NODE);
             program.clients = common.concurrency.unwrap_or(default).clients(program.nodes.len())?;
         }
@@ -134,11 +137,14 @@ impl Program {
         Ok(program)
     }
 
-    /// The faults that the server file defines. Fails if one has an unknown target.
+    /// The faults that the user defines as commands in the *server file*, the file of `--server`.
+    /// Fails if one has an unknown target.
     fn own_fault_kinds(&self) -> anyhow::Result<Vec<FaultKind>> {
         let Some(file) = &self.server else { return Ok(Vec::new()) };
         let mut kinds = Vec::new();
         for (name, fault) in &file.faults {
+            // `Aim::named` takes any word but a keyword such as `busiest` for the name of a node. A
+            // misspelled target would therefore hit no node.
             if let Some(Aim::Node(node)) = fault.target.as_deref().map(Aim::named) {
                 anyhow::ensure!(
                     self.nodes.contains(&node),
@@ -166,6 +172,7 @@ impl Program {
     /// A note on the network and disk faults that this system forbids in a test of servers. Without
     /// it, a valid run of `--nemesis all` would seem to cover them.
     fn forbidden_faults_note(&self) -> Option<String> {
+        // With `--bin`, `--nemesis all` has only faults that always work.
         self.server.as_ref()?;
         // One kind stands for all network faults, and the other for all disk faults.
         let kinds = [FaultKind::Partition, FaultKind::Power];
@@ -212,11 +219,12 @@ impl Subject for Program {
         if needs_server && self.server.is_none() {
             return Some("it needs --server".to_owned());
         }
+        // A server's clock is shifted by preloading libfaketime, which may not be installed.
         if kind == Clock {
             return clocks::find_library().err();
         }
         if kind.is_of_disk() {
-            let error = Disk::probe().err()?;
+            let Err(error) = Disk::probe() else { return None };
             return Some(format!("disk faults need seccomp notification ({error})"));
         }
         if kind.is_of_network()
@@ -226,6 +234,7 @@ impl Subject for Program {
                 "namespaces are forbidden ({why}), so the nodes share this machine's network"
             ));
         }
+        // The test does not know how to change the membership of an arbitrary program.
         if kind == Members {
             return Some("it needs --cluster".to_owned());
         }

@@ -29,11 +29,11 @@ pub(super) struct StartupLoss {
 /// pass, so that the cluster can still make progress.
 const PROBABILITY: f64 = 0.5;
 
-/// The longest extra delay of a reordered message or a duplicate. It is a rule of thumb, as is the
-/// interval below: a longer delay lets more messages overtake, but acts more like a loss.
+/// The longest extra delay of a reordered message or a duplicate. It is a rule of thumb: a longer
+/// delay lets more messages overtake, but acts more like a loss.
 const LONGEST_DELAY: Duration = Duration::from_millis(500);
 
-/// How often a flapping partition switches between cut and healed.
+/// How often a flapping partition switches between cut and healed. It is a rule of thumb.
 const FLAP_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A fault that has started, with the counts of its effects.
@@ -52,7 +52,8 @@ pub(super) struct StartedFault {
     pub(super) requests: u64,
     /// Calls to a disk that it delayed or failed, or files that it removed or damaged.
     pub(super) disk_calls: u64,
-    /// What its power losses have rolled back.
+    /// What its power losses have rolled back: unsynced `writes`, and unsynced changes of `names`
+    /// in directories.
     pub(super) loss: Loss,
     /// Its row in the report. While the fault is active, `report.to` is its planned end.
     pub(super) report: InjectedFault,
@@ -102,7 +103,9 @@ impl StartedFault {
             FaultKind::DiskError if has_hit_disk => {
                 Some(format!("failed {calls}; the reboot lost {writes} and {names}"))
             }
-            // Only the pause of a server counts requests. With `--bin` they are among the messages.
+            // The client program of a paused server keeps running, so the requests that it gets are
+            // counted apart. With `--bin` they are among the delayed messages, and `requests` stays
+            // 0.
             FaultKind::Pause if self.requests > 0 => {
                 Some(format!("delayed {messages} and {requests}"))
             }
@@ -126,10 +129,11 @@ pub(super) struct Disturbance {
     pub(super) duplicate_delay: Option<Duration>,
 }
 
-/// A fault that waits for the moment that its aim names, such as the next acknowledgement.
+/// A fault that waits for the moment that its *aim* names, such as the next acknowledgement.
 pub(super) struct ArmedFault {
     pub(super) fault: Fault,
-    /// When it stops waiting.
+    /// When it stops waiting. It then starts without its moment, or is dropped if it has a
+    /// `predecessor`.
     pub(super) deadline: Duration,
     /// A `leader` fault isolates each new leader in turn, and arms a copy of itself to wait for the
     /// next one. In that copy, this is the position in `started` of the fault that it will replace.
@@ -152,7 +156,8 @@ pub(super) struct Nemesis {
     /// A sentence for each `undo` command that has never succeeded.
     pub(super) failed_undos: Vec<String>,
     /// For each link, the highest message ID that it has delivered while reorder faults were
-    /// holding messages. IDs grow in the order of sending.
+    /// holding messages. IDs grow in the order of sending, so a message with a lower ID has been
+    /// overtaken.
     newest_delivered: HashMap<(usize, usize), u64>,
     /// How many messages reorder faults are holding.
     held_messages: usize,
@@ -190,7 +195,8 @@ impl Nemesis {
             }
             let delay = fault.rng.span(Duration::from_millis(1), LONGEST_DELAY);
             match fault.kind {
-                // It is counted at its delivery, if a later message has overtaken it.
+                // A delay alone reorders nothing. `passes` counts the message at its delivery, if a
+                // later one has overtaken it by then.
                 FaultKind::Reorder => {
                     disturbance.extra_delay = delay;
                     envelope.held_by = Some(fault_index);
@@ -206,6 +212,8 @@ impl Nemesis {
                 }
             }
         }
+        // This follows the loop, because a later fault may still lose the message. A lost message
+        // never reaches `passes`, which lowers the count again.
         if envelope.held_by.is_some() {
             self.held_messages += 1;
         }
@@ -220,10 +228,10 @@ impl Nemesis {
         link: (usize, usize),
         now: Duration,
     ) -> bool {
-        // Most of the time no message is held, and the order need not be tracked. This is decided
-        // before the count falls, so that the last held message is still compared. That message is
-        // no longer held even if a partition drops it below.
+        // The order of deliveries matters only while a reorder fault holds a message, which is
+        // rare. The count is read before it falls, so that the last held message is still compared.
         let tracks_order = self.held_messages > 0;
+        // The message is no longer held, even if a partition drops it below.
         if envelope.held_by.is_some() {
             self.held_messages -= 1;
         }
@@ -273,6 +281,8 @@ impl Nemesis {
         let mut reports = Vec::new();
         for fault in &self.started {
             let effect = fault.effect(unit);
+            // If the run has ended early, a fault that was still active has not reached its planned
+            // end.
             let to = fault.report.to.min(end);
             reports.push(InjectedFault { effect, to, ..fault.report.clone() });
         }

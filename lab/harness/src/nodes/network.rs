@@ -1,8 +1,11 @@
 //! The simulated network among nodes, clients and services: it resolves names, gives each message
 //! its latency, keeps delayed messages until they are due, and counts the traffic.
 //!
-//! [`super::routing`] moves the messages through it, and [`super::nemesis`] adds the faults. All
-//! times are measured from the start of the run.
+//! A *service* is a helper that the test provides for the nodes, such as the key-value store
+//! `lin-kv`.
+//!
+//! [`super::routing`] moves the messages through the network, and [`super::nemesis`] adds the
+//! faults. All times are measured from the start of the run.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -28,7 +31,8 @@ pub(super) struct Envelope {
     pub(super) src: Address,
     pub(super) dest: Address,
     pub(super) sent: Duration,
-    /// The reorder fault that has delayed it, as a position among the started faults.
+    /// The reorder fault that has delayed it, as a position among the started faults; `None` if no
+    /// such fault has. That fault gets the credit if a later message overtakes this one.
     pub(super) held_by: Option<usize>,
 }
 
@@ -63,9 +67,11 @@ pub(super) struct Network {
     rng: Rng,
     /// The delayed messages with their bodies, by the time of delivery and then by `delay_count`.
     delayed: BTreeMap<(Duration, u64), (Envelope, Box<str>)>,
-    /// How many messages have been delayed. It keeps those that are due at the same time in order.
+    /// How many messages have been delayed so far. As part of the key of `delayed`, it keeps
+    /// messages that are due at the same time apart and in order. `Envelope::id` could not do that,
+    /// because a duplicate has the ID of its original.
     delay_count: u64,
-    /// The memory that the delayed messages take.
+    /// The memory that the delayed messages take. If it grows too large, the run ends with a flood.
     pub(super) delayed_bytes: usize,
     pub(super) traffic: Traffic,
 }
@@ -95,7 +101,8 @@ impl Network {
         }
     }
 
-    /// Resolves a name. Any name such as `c7` is a client's, whether that client exists or not.
+    /// Resolves a name. Any name such as `c7` is taken for a client's. The network does not know
+    /// which clients exist, so the caller must check that.
     pub(super) fn address(&self, name: &str) -> Option<Address> {
         match self.addresses.get(name) {
             Some(address) => Some(*address),
@@ -129,7 +136,8 @@ impl Network {
         match self.distribution {
             Distribution::Constant => self.latency,
             Distribution::Uniform => self.latency.mul_f64(2.0 * self.rng.unit()),
-            // Inverse transform sampling. `1 - unit` is never 0, so its logarithm is finite.
+            // Inverse transform sampling: `-ln(x)` has the mean 1 if `x` is uniform in (0, 1].
+            // `unit` may be 0 but never 1, so `x` is `1 - unit`, whose logarithm is finite.
             Distribution::Exponential => self.latency.mul_f64((1.0 - self.rng.unit()).ln().abs()),
         }
     }

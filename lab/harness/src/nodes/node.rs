@@ -39,12 +39,13 @@ struct Process {
     stderr: Lines,
 }
 
-/// How far a node is from serving clients.
+/// How far a node is from serving clients. A starting node gets two requests first: `init`, which
+/// names the node and its peers, and then the workload's *setup*, if there is one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     /// It has not been started, or was killed.
     Down,
-    /// Its server runs, but is not ready, or its client has failed.
+    /// Only with `--server`: its server runs, but is not ready, or its client has failed.
     Booting,
     /// It has been sent `init`.
     Starting,
@@ -77,7 +78,8 @@ pub(super) struct NodeProcess {
     pub(super) held_from_peers: Option<VecDeque<u8>>,
     /// Input that the process has not taken yet.
     pub(super) backlog: VecDeque<u8>,
-    /// When it last took input or had none to take.
+    /// When it last took input or had none to take. It shows for how long a node with a backlog has
+    /// not been reading.
     pub(super) last_input: Duration,
     /// When it last printed a message.
     pub(super) last_output: Duration,
@@ -91,7 +93,8 @@ pub(super) struct NodeProcess {
     pub(super) activity: u64,
     /// The first request that has timed out since its last reply.
     pub(super) unanswered: Option<UnansweredRequest>,
-    /// How many of its messages to clients answered no pending request.
+    /// How many of its messages to clients answered no pending request. Such a message is a
+    /// *stray*, and too many of them end the run as a flood.
     pub(super) stray_count: u64,
     /// An excerpt of its last message that matched no request, not counting late replies to
     /// requests that have timed out; empty if there is none.
@@ -153,8 +156,8 @@ impl NodeProcess {
         })
     }
 
-    /// Spawns the process. The event loop gets the events of its pipes under the number `endpoint`.
-    /// With a `disk`, the process is subject to disk faults.
+    /// Spawns the process. The event loop gets the events of its pipes under `endpoint`, the number
+    /// of this process in the run. With a `disk`, the process is subject to disk faults.
     pub(super) fn start(
         &mut self,
         mut command: Command,
@@ -185,7 +188,8 @@ impl NodeProcess {
     /// Kills the process. Its unread input and output are lost.
     pub(super) fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
-            // This reaches descendants that have left the group. The drop kills the others.
+            // The signal reaches descendants that have left the process group. Dropping `process`
+            // kills the group itself.
             process.group.signal_descendants(Signal::KILL);
         }
         self.stage = Stage::Down;
@@ -193,8 +197,8 @@ impl NodeProcess {
         self.was_killed = true;
         // The next process must not be accused of the silence of this one.
         self.unanswered = None;
-        // A client process that has sent a stray reply, one that matches no request, is restarted
-        // at its next timeout. The next process must not inherit that mark.
+        // With `--server`, a client process that has a `last_stray` is restarted at its next
+        // timeout. The next process must not inherit that mark.
         self.last_stray.clear();
         self.backlog = VecDeque::new();
         self.held_from_peers = None;
@@ -240,7 +244,8 @@ impl NodeProcess {
         }
     }
 
-    /// Whether there is output left for which no further event will come.
+    /// Whether output may be left in a pipe. Events are edge-triggered, so none will announce that
+    /// output, and the event loop must not sleep.
     pub(super) fn has_output(&self) -> bool {
         let Some(process) = &self.process else { return false };
         // The messages of a paused node are not read. If they counted here, the event loop would
@@ -261,7 +266,8 @@ impl NodeProcess {
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == ErrorKind::WouldBlock => process.writable = false,
-                // It has closed its input, and will be reported as crashed or hanging.
+                // The process has closed its input, so the backlog can never be written. The node
+                // will be reported as crashed or hanging.
                 Err(_) => self.backlog.clear(),
             }
         }
@@ -364,8 +370,9 @@ fn cannot_start(path: &Path, error: &io::Error) -> anyhow::Error {
     anyhow!("cannot start {}: {advice}", path.display())
 }
 
-/// Creates the disk for the directory of a node. The logs, temporary files and clocks in the
-/// directory `run` are not the node's data, so writes to them cause no warning.
+/// Creates the simulated disk for the directory of a node. Disk faults cannot reach files outside
+/// that directory, so the report names such files if a node writes them. The logs, temporary files
+/// and clocks in the directory `run` are not the node's data, and are exempt.
 pub(super) fn create_disk(directory: &Path, run: &Path) -> std::io::Result<Disk> {
     let disk = Disk::new(directory)?;
     for name in ["node-logs", "temporary", "clocks"] {

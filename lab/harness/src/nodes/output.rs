@@ -49,13 +49,16 @@ impl Lines {
         if !self.readable {
             return &[];
         }
+        // The lines that have been returned are dropped, so that the buffer does not keep growing.
         self.buffer.drain(..self.start);
         self.scanned -= self.start;
         self.start = 0;
 
         let old_length = self.buffer.len();
-        // An empty pipe ends the read with an error. The bytes before that stay in the buffer.
+        // `read_to_end` fails with `WouldBlock` once the pipe is empty, which is the normal case.
+        // The bytes that it has read by then stay in the buffer.
         _ = (&self.pipe).take(READ_BYTES as u64).read_to_end(&mut self.buffer);
+        // A shorter read has emptied the pipe, so a new event will announce any further output.
         let may_have_more = self.buffer.len() - old_length == READ_BYTES;
         self.readable = may_have_more;
         &self.buffer[old_length..]
@@ -66,11 +69,12 @@ impl Lines {
         &self.buffer[self.start..]
     }
 
-    /// The next line, with its newline. One that exceeds `limit` bytes is returned without waiting
-    /// for its end.
+    /// The next line, with its newline; `None` if no complete line is in the buffer. An unfinished
+    /// line that exceeds `limit` bytes is returned as it is, so that it cannot fill the memory.
     pub(super) fn next(&mut self, limit: usize) -> Option<&[u8]> {
         let mut unscanned = &self.buffer[self.scanned..];
-        // Reading from a slice cannot fail.
+        // `skip_until` returns the number of bytes up to and including the next newline, or of all
+        // bytes if there is none. It cannot fail on a slice.
         self.scanned += unscanned.skip_until(b'\n').unwrap_or(0);
         let line = &self.buffer[self.start..self.scanned];
         if !line.ends_with(b"\n") && line.len() <= limit {
@@ -110,9 +114,9 @@ impl Log {
         mut each: impl FnMut(&str),
     ) -> anyhow::Result<()> {
         let new = output.fill();
-        // A piece is written whole, so the file may exceed the limit by one read. Beyond the limit
-        // the lines are still read and passed on: a full pipe would block the process, and a late
-        // line may be the one that the caller looks for.
+        // The new bytes are written whole, so the file may exceed `LOG_BYTES_MAX` by one read. Once
+        // the file is full, the lines are still read and passed on: a full pipe would block the
+        // process, and a late line may be the one that the caller looks for.
         if self.bytes < LOG_BYTES_MAX && !new.is_empty() {
             self.file
                 .write_all(new)

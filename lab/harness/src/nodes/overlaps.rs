@@ -1,5 +1,6 @@
-//! Counts the operations that ran at the same time as a conflicting one. Only those can show an
-//! anomaly of concurrency, so [`super::exercise`] does not let a run without any pass.
+//! Counts the operations that ran at the same time as a conflicting one. Only such operations can
+//! show an anomaly of concurrency. If a run of servers has none, [`super::exercise`] makes its
+//! verdict unknown.
 //!
 //! Two operations *conflict* if they use a common key, and at least one of them writes it. If an
 //! append to key 1 takes from 1 to 5 ms, and a read of key 1 from 2 to 9 ms, both are counted.
@@ -32,21 +33,24 @@ impl Access {
         Access { key: Some(key.to_string()), is_write }
     }
 
-    /// The accesses of a request of any workload, told by the fields of its body.
+    /// The accesses of a request of any workload. The fields of its body show what kind it is.
     fn all_of(request: &Request) -> Vec<Access> {
         let body = &request.body;
         // A step of a transaction is `[function, key, value]`, and only "r" does not write.
         if let Some(steps) = body["txn"].as_array() {
             return steps.iter().map(|step| Access::of_key(&step[1], step[0] != "r")).collect();
         }
-        // Polls and commits of offsets do not change the logs that they name.
+        // In the workload `kafka`, a key is a log. Polls and commits name their logs in `offsets`,
+        // and do not change them.
         if let Some(offsets) = body["offsets"].as_object() {
             // The key is quoted as JSON, so that it equals the `key` of a `send` to the same log.
             return offsets.keys().map(|key| Access::of_key(&json!(key), false)).collect();
         }
+        // In the workload `bank`, a key is an account, and a transfer changes two.
         if request.kind == "transfer" {
             return vec![Access::of_key(&body["from"], true), Access::of_key(&body["to"], true)];
         }
+        // Any other request uses one key, or all data if it names none.
         vec![Access { key: body.get("key").map(Value::to_string), is_write: request.is_update }]
     }
 
@@ -93,12 +97,13 @@ impl Overlaps {
         let accesses = Access::all_of(request);
         let mut overlaps = false;
         for earlier in self.recent.iter_mut().rev() {
+            // This operation had ended before the new one began, and so had all older ones.
             if earlier.received <= sent {
                 break;
             }
-            // A request may only have waited in the input of its client process. So two requests of
-            // one process count only if the one that was sent later was answered first, which
-            // proves that the process ran both at once.
+            // Two requests can be in flight together without running together: a client process may
+            // have left the second in its input until the first was done. So two requests of one
+            // process count only if the one that was sent later was answered first.
             let may_have_queued = earlier.endpoint == endpoint && earlier.sent <= sent;
             if may_have_queued || !have_conflict(&accesses, &earlier.accesses) {
                 continue;
@@ -112,6 +117,8 @@ impl Overlaps {
         if overlaps {
             self.count += 1;
         }
+        // Forgetting the oldest operation can only make the count too low, so it never lets a run
+        // pass wrongly.
         if self.recent.len() == RECENT_OPERATIONS_MAX {
             self.recent.pop_front();
         }

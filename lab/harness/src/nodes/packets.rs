@@ -6,9 +6,10 @@
 //! *link* is the pair of a sending and a receiving node.
 //!
 //! TCP doubles its wait after each lost segment, so after a long partition a connection would stay
-//! silent for about as long again. To keep that from deciding a verdict, the last dropped segment
-//! of each connection is delivered when a fault ends. Its acknowledgement ends the sender's wait. A
-//! real network may delay a packet in the same way.
+//! silent for about as long again. That silence could make a correct server look unavailable. So
+//! the last dropped segment of each connection is kept, and delivered when a fault ends. Its
+//! acknowledgement ends the sender's wait. This is realistic, because a real network may delay a
+//! packet in the same way.
 //!
 //! A *flow* is one direction of a TCP connection. The *page* is the run's `run.html`.
 
@@ -23,7 +24,8 @@ use super::switch::Flow;
 use crate::events::Kind;
 use crate::schedule::FaultKind;
 
-/// After so many frames of one host, the others get their turn.
+/// After so many frames of one host, the others get their turn, so that a host that never stops
+/// sending cannot stall the event loop.
 const FRAMES_PER_TURN: usize = 128;
 
 /// How much of a packet's data the page shows.
@@ -57,6 +59,8 @@ impl ProgramRun<'_> {
         // `destination` is `None` for a broadcast. `packet` is `None` for ARP, by which a host asks
         // for the hardware address of another.
         let (destination, packet) = match Frame::parse(frame) {
+            // No fault touches ARP, not even a power loss. If ARP were cut, a sender would get the
+            // error "no route to host", but a fault must drop packets silently.
             Some(Frame::Arp(address)) => (Some(address), None),
             // The kernel closes the connections of a killed process. A machine without power cannot
             // do that, so its packets are dropped.
@@ -76,8 +80,8 @@ impl ProgramRun<'_> {
                 Some(packet) if is_between_servers => {
                     self.send_packet((from, to), packet, frame)?
                 }
-                // Faults spare the clients' packets, and ARP. If ARP were cut, a sender would get
-                // the error "no route to host", but a partition must drop packets silently.
+                // This is ARP, or a packet from or to a client. Network faults spare the clients,
+                // so that they can still ask a server that is cut off from its peers.
                 _ => self.switch.transmit(to, frame),
             }
         }
@@ -106,14 +110,16 @@ impl ProgramRun<'_> {
             return Ok(());
         };
         if let Some(delay) = disturbance.duplicate_delay {
-            // Only the original counts as held by a reorder fault.
+            // A reorder fault has counted only the original among the messages that it holds, so
+            // the copy must not carry its mark.
             self.switch.delay(Envelope { held_by: None, ..envelope }, frame, latency + delay);
         }
         match latency + disturbance.extra_delay {
             Duration::ZERO => self.deliver_packet(&envelope, frame),
             delay => self.switch.delay(envelope, frame, delay),
         }
-        // A bare acknowledgement makes no node busy, and replicates no write.
+        // Faults can aim at the busiest node, the one with the highest `activity`, or at the moment
+        // at which a node sends a write to a peer. A bare acknowledgement counts for neither.
         if packet.payload.is_empty() {
             return Ok(());
         }
@@ -123,12 +129,13 @@ impl ProgramRun<'_> {
 
     /// Hands a packet that is due to its server, unless a partition or a power loss is in the way.
     fn deliver_packet(&mut self, envelope: &Envelope, frame: &[u8]) {
-        // Only parsed packets between two servers come here, so neither of these returns.
+        // Only parsed packets between two servers come here, so both of these patterns match.
         let Some(link) = envelope.link() else { return };
         let Some(Frame::Packet(packet)) = Frame::parse(frame) else { return };
         let (_, to) = link;
         let now = self.now();
-        // The host of a killed or paused server still gets the packet, and its kernel answers.
+        // A kill or a pause is no reason to drop the packet: the server's host still gets it, and
+        // its kernel answers. `passes` is asked first, because it must see every packet once.
         let drop_reason = if !self.nemesis.passes(envelope, link, now) {
             Some("partition")
         } else if !self.has_power(to) {

@@ -29,7 +29,8 @@ use crate::events::Kind;
 use crate::outcome::Figure;
 use crate::workloads::{Conditions, FinalReaders, Name};
 
-/// Into how many waits the time for repeating stale final reads is divided.
+/// Stale final reads are repeated for a limited time. That time divided by this number is the wait
+/// between two passes.
 const READ_BACK_ROUNDS: u32 = 10;
 
 /// How long the final reads of `synod test` may take, or `--time-limit` if that is longer. The run
@@ -81,7 +82,8 @@ impl ProgramRun<'_> {
     /// Runs all phases. Returns why the run shows too little, if it does.
     pub(super) fn execute(&mut self) -> Step<Option<String>> {
         self.start_cluster()?;
-        // The failures of the servers become the verdict.
+        // `None` does not pass the run here: the servers' failures have been recorded, and become
+        // the verdict.
         if self.are_all_abandoned() {
             return Ok(None);
         }
@@ -96,7 +98,8 @@ impl ProgramRun<'_> {
         self.phase = Phase::Recovery;
         self.recovery.load_ended = self.now();
         self.events.mark(Kind::Note, None, self.now(), "the load and all faults end");
-        // The verdict checks the history again, and reports the violation.
+        // A run that has a violation already need not wait for the recovery. The history is checked
+        // again for the verdict, which reports the violation.
         if self.is_invalid_before_recovery()? {
             return Ok(None);
         }
@@ -123,8 +126,8 @@ impl ProgramRun<'_> {
     }
 
     fn prepare_load(&mut self) {
-        // Only the faults during the load can harm the clients' data, so those of the startup are
-        // forgotten.
+        // The recovery is judged from `faults_ended` on, where zero means that there was no fault.
+        // A fault of the startup does not count, because it had no data of clients to harm.
         self.recovery.faults_ended = Duration::ZERO;
         // A server rarely syncs the files that it creates at its first start, and need not: on a
         // real machine the kernel has written them long before a power loss.
@@ -142,11 +145,12 @@ impl ProgramRun<'_> {
     fn verify_recovery(&mut self) -> Step<Option<String>> {
         let readers = self.program.workload.final_readers();
         let deadline = self.deadline_after(self.program.recovery_time);
-        // Where every node must answer the final reads, those reads show its losses and hangs.
-        // Otherwise restarted nodes get extra requests, and silent nodes are probed. `lin-kv` skips
-        // the extra requests, and relies on its final reads of all written keys on each serving
-        // node.
+        // Where every node must answer the final reads, those reads show each node's losses and
+        // hangs. Where one answer is enough, two other steps look for them: restarted nodes get
+        // extra requests, and silent nodes are probed.
         let all_must_answer = readers == FinalReaders::All;
+        // `lin-kv` needs no extra requests, because its final reads ask each serving node for all
+        // written keys.
         if !all_must_answer && self.program.workload.name != Name::LinKv {
             self.exercise_restarted_nodes()?;
         }
@@ -155,6 +159,8 @@ impl ProgramRun<'_> {
         if !all_must_answer && self.servers.is_empty() {
             self.probe_unresponsive_nodes(deadline)?;
         }
+        // The findings name the nodes and the types of request that still fail. Their `objection`,
+        // if there is one, is why the run shows too little.
         let findings = self.recovery.findings(&self.program.nodes);
         self.warnings.extend(findings.warnings);
         if readers == FinalReaders::None {
@@ -181,6 +187,7 @@ impl ProgramRun<'_> {
     /// acknowledged write, or the time for that is over. Returns why they are incomplete, if they
     /// are.
     fn read_back(&mut self, readers: FinalReaders) -> Step<Option<String>> {
+        // Replicated servers may lag by `--convergence-time` on top of `--recovery-time`.
         let patience = self.program.recovery_time + self.convergence_time();
         let deadline = self.deadline_after(patience);
         let time_limit = FINAL_READS_TIME_MAX.max(self.trial.time_limit);
@@ -262,8 +269,9 @@ impl ProgramRun<'_> {
         while !self.is_settled() && self.now() < end {
             self.turn(end)?;
         }
-        // In a linearizable register any read shows a loss, so it needs no final reads. Only a
-        // server can be abandoned after a long wait: a program of `--bin` that does not come back
+        // An early check needs two things. The history must show a loss without final reads, as any
+        // read of a linearizable register does. And the nodes must be servers, because only a
+        // server is waited for and then abandoned: a program of `--bin` that does not come back
         // ends the run as a crash or a hang.
         let can_judge_early =
             !self.servers.is_empty() && self.program.workload.is_linearizable_register();
@@ -282,17 +290,18 @@ impl ProgramRun<'_> {
         if self.history.operations == 0 {
             return Ok(false);
         }
-        // A server is still down, and no final read was made, so the checker must not demand
-        // either.
+        // A server is still down, and no final read was made. So the checker must not demand a
+        // reply to every request, or take data that was not read for lost.
         let conditions = Conditions { nodes_were_stopped: true, final_reads_are_complete: false };
         let verdict =
             self.program.workload.check(&self.history.path, &self.trial.directory, conditions)?;
         Ok(verdict.is_invalid())
     }
 
-    /// Whether all nodes are ready or given up, and no request is in flight. The extra client
-    /// processes must have tried to start too, or the next phase would begin with fewer clients. A
-    /// ready node that still awaits its `startup-power` fault is about to go down again.
+    /// Whether all nodes are ready or given up, and no request is in flight. With `--server`, a
+    /// node has further client processes, which must have tried to start too, or the next phase
+    /// would begin with fewer clients. No `startup-power` fault may be waiting, because its node is
+    /// about to go down again even if it is ready.
     fn is_settled(&self) -> bool {
         self.clients.are_idle()
             && !self.awaits_extra_clients()
@@ -315,8 +324,8 @@ impl ProgramRun<'_> {
         let rate = self.program.rate;
         let end = start + self.trial.time_limit;
         let mut faults = self.trial.schedule.0.clone();
-        // A drawn schedule has the targets of the server file already, but one from `--schedule`
-        // does not.
+        // The file of `--server` may name a target for each fault that it defines. A random
+        // schedule has those targets already, but one from `--schedule` does not.
         for fault in &mut faults {
             self.program.apply_own_target(fault);
         }
@@ -346,11 +355,14 @@ impl ProgramRun<'_> {
                 if sent == 0 {
                     break;
                 }
+                // Each request of a burst uses up one interval, so that the mean rate stays
+                // `--rate`.
                 for _ in 0..sent {
                     next_send += self.draw_request_interval();
                 }
             }
-            // If no client is free, a reply or a timeout ends the wait.
+            // If a request is still due, no client is free. A reply or a timeout then ends the
+            // wait, and waking at `next_send` would only spin.
             let wake = if next_send > now { next_send.min(end) } else { end };
             self.turn(wake)?;
         }
@@ -419,8 +431,8 @@ impl ProgramRun<'_> {
         Ok(())
     }
 
-    /// Sends requests until each kind of request has succeeded, and all that failed under faults
-    /// works again, or until the time for that is over.
+    /// Sends requests until each type of request has succeeded and everything that failed under
+    /// faults works again, or until `deadline` has passed.
     fn await_recovery(&mut self, deadline: Deadline) -> Step {
         for round in 0.. {
             // A type of request that has never succeeded keeps the run from passing, so it gets

@@ -1,9 +1,9 @@
 //! Turns the flags into the description of the program under test: it finds the executable or reads
 //! the server file, names the nodes, and fills in the defaults.
 //!
-//! With `--bin` the defaults are Maelstrom's, so that its command lines work unchanged. Real
-//! servers get longer timeouts and a higher rate. A mistake in the flags is reported here, before
-//! any node starts.
+//! With `--bin`, the program speaks the protocol of the test tool Maelstrom. The defaults are then
+//! Maelstrom's, so that its command lines work unchanged. Real servers (`--server`) get longer
+//! timeouts and a higher rate. A mistake in the flags is reported here, before any node starts.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -51,7 +51,8 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    /// Resolves the flags. The faults are left to the caller, which tries what the system allows.
+    /// Resolves the flags. It leaves `fault_kinds` and `namespace_error` empty. `Program::new`
+    /// fills them in, after it has probed which faults this system allows.
     pub(super) fn resolve(
         common: &Common,
         args: &Args,
@@ -69,9 +70,9 @@ impl Program {
                 nodes.len() <= SERVERS_MAX,
                 "too many nodes; the limit with --server is {SERVERS_MAX}"
             );
-            // Arguments that no command uses would be ignored, and the default settings tested. The
-            // other commands of the file get the arguments too, but only `start` and `client` run
-            // what is tested.
+            // If no command used the arguments, the run would silently test the server's default
+            // settings. The file's other commands get the arguments too, but do not count here,
+            // because only `start` and `client` run what is tested.
             ensure!(
                 arguments.is_empty() || uses_arguments(&file.start) || uses_arguments(&file.client),
                 "nothing takes the arguments `{}`; add \"$@\" to start in the file of --server",
@@ -82,13 +83,16 @@ impl Program {
         warn_of_dash(arguments);
 
         let is_server = server.is_some();
-        // Shrinking, the search for a smaller schedule that still fails, makes many runs too.
+        // `--seeds` and `--repeat` execute several runs at once. So does `--shrink`, the search for
+        // a smaller schedule that still fails.
         let is_parallel =
             common.shrink || common.seeds.or(common.repeat).is_some_and(|runs| runs > 1);
         let timeout = default_timeout(args, workload.name);
-        // Nodes that start together share the CPU, and a server may first create its files. So the
-        // time is longer with parallel runs or servers, and at least a second for each node.
-        let start_seconds = nodes.len().max(if is_parallel || is_server { 40 } else { 10 }) as u64;
+        // This is the default of `--init-timeout`. Nodes that start together share the CPU, and a
+        // server may first create its files. So the time is longer with parallel runs or servers,
+        // and at least a second for each node.
+        let least_seconds = if is_parallel || is_server { 40 } else { 10 };
+        let start_seconds = nodes.len().max(least_seconds) as u64;
         let path = match &args.bin {
             Some(bin) => locate(bin)?,
             None => PathBuf::new(),
@@ -114,7 +118,8 @@ impl Program {
     }
 }
 
-/// Whether a shell script mentions its arguments.
+/// Whether a shell script mentions its arguments. It looks for all of them or for the first one,
+/// with or without braces.
 fn uses_arguments(script: &str) -> bool {
     ["$@", "$*", "$1", "${@", "${*", "${1"].iter().any(|variable| script.contains(variable))
 }
@@ -256,8 +261,9 @@ fn check_node_name(name: &str) -> anyhow::Result<()> {
         is_plain && !name.starts_with('.'),
         "invalid node name {name:?}; use letters, digits, - and _"
     );
-    // A message to such a name would have two receivers, and the diagram in `run.html` would have
-    // two rows of one name.
+    // A message to a node with the name of a client or a service would have two receivers.
+    // `CLIENTS_ROW` names the clients' row in the diagram of `run.html`, where each node has a row
+    // too.
     let is_reserved =
         name == CLIENTS_ROW || message::client_number(name).is_some() || SERVICES.contains(&name);
     ensure!(!is_reserved, "the node name {name} belongs to a client or a service; choose another");

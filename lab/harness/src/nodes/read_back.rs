@@ -14,9 +14,10 @@ use super::run::ProgramRun;
 use crate::outcome::{Figure, TrialVerdict, Validity, counted};
 use crate::workloads::{Audit, Name};
 
-/// How many late writes cause only a warning; more make the verdict unknown. A correct store with
-/// stale reads may never show its newest writes to an idle client. The number is a rule of thumb: a
-/// higher one would pass more replicas that are stuck.
+/// Up to this many late writes cause only a warning; more make the verdict unknown. Some must be
+/// tolerated, because a correct store with stale reads may show a write only after further writes,
+/// and none follow the load. The number is a rule of thumb: a higher one would pass more replicas
+/// that are stuck.
 const TOLERATED_LATE_WRITES: u64 = 50;
 
 impl ProgramRun<'_> {
@@ -41,16 +42,18 @@ impl ProgramRun<'_> {
             verdict.operations.clone_from(&audit.cited);
             return Some(verdict);
         }
-        // Without a lagging node no write is late, and there is nothing to object to.
+        // `lagging_node` is a node that lacks a late write. If there is none, no write is late.
         let node = audit.lagging_node?;
         let sentence = format!(
             "the final reads of {} still lack acknowledged writes; if it may lag longer, raise --recovery-time",
             self.nodes[node].name
         );
-        // Maelstrom does not demand that transactions reach every node, so several nodes of `--bin`
-        // may stay apart. A single node has no replication that could excuse it.
+        // A program of `--bin` is held to the rules of the test tool Maelstrom, which does not
+        // demand that transactions reach every node. A single node has no replication that could
+        // excuse it.
         let may_diverge = self.servers.is_empty() && self.nodes.len() > 1;
-        // If nothing at all was read back, the run has shown no durability, however few the writes.
+        // `read_back` counts the writes that all final reads have. If it is 0, the run has shown no
+        // durability, however few writes are late.
         let is_slightly_behind = audit.read_back > 0 && audit.late <= TOLERATED_LATE_WRITES;
         if may_diverge || is_slightly_behind {
             self.warnings.push(sentence);
@@ -66,7 +69,8 @@ impl ProgramRun<'_> {
         if lost + vanished == 0 {
             return None;
         }
-        // Balances show that some transfer is missing, but not how many.
+        // The workload `bank` reads only balances. They show that some transfer is missing, but not
+        // how many.
         let bound = if self.program.workload.name == Name::Bank { "at least " } else { "" };
         let mut text =
             format!("{bound}{lost} of {} lost", counted(acknowledged, "acknowledged write"));

@@ -1,23 +1,28 @@
-//! Keeps asking every server while a fault is active.
+//! Keeps asking every server while a fault is active, to catch stale reads. It applies only to
+//! `--server`, where a client process passes the requests to its server, after a first request
+//! `init`.
 //!
 //! When a node is cut off, all its clients soon hang in a write. They time out and are restarted,
 //! and then hang in `init`. A stale read would then go unseen. So each node has a *reader*: a
-//! client that never writes, and that was initialized before the fault. A stale read also needs a
-//! newer write on another node, so one client of each node is kept *in reserve*: it sends nothing
-//! in the first moments of an outage, and is free to write after the election.
+//! client that never writes, and that was initialized before the fault.
 //!
-//! A `client` is a position in `clients.all`; [`super::clients`] explains their order.
+//! A stale read also needs a newer write on another node. So one client of each node is kept *in
+//! reserve*: it sends nothing in the first moments of an outage, and is free to write after the
+//! election.
+//!
+//! A `client` is a position in `clients.all`. That list has one client for each node, then the
+//! clients of the *load*, which send the ordinary requests, and then the readers.
 
 use std::time::Duration;
 
 use super::run::{Phase, ProgramRun, Step};
 
-/// How many requests a reader sends each second, unless `--rate` is lower. It sends at least one,
-/// so that even a short fault is seen.
+/// How many requests a reader sends each second, unless `--rate` is lower. Even then it sends at
+/// least one a second, so that a short fault is seen.
 const READER_RATE: f64 = 10.0;
 
-/// How long a reader may take to answer after a fault. The first answer of a node that was paused
-/// is the most likely one to be stale.
+/// How long a reader's request may still take after the faults have ended. It is worth waiting for,
+/// because the first answer of a node that was paused is the most likely one to be stale.
 const READER_GRACE: Duration = Duration::from_millis(500);
 
 /// How long a node's last free client waits after the others have stalled. Most elections end
@@ -40,7 +45,9 @@ impl ProgramRun<'_> {
             return false;
         }
         let now = self.now();
-        // The clients of the load follow the nodes' own clients, and go to the nodes in turn.
+        // The clients of the load go to the nodes in turn. With three nodes, the positions 0 to 2
+        // are the nodes' own clients, and the second node has the load's clients 4, 7, 10 and so
+        // on.
         let first_of_node = nodes + self.clients.all[client].node;
         let clients_of_node = (first_of_node..self.clients.readers.start).step_by(nodes);
         // The reserve is released if another client is free too, hangs in `init` instead of a
@@ -76,16 +83,18 @@ impl ProgramRun<'_> {
     /// Keeps the request of a reader from timing out during a fault. `clock` is the time on the
     /// timeout clock, which leaves out waits for a CPU.
     ///
-    /// A timeout replaces the process, and the new one may hang in `init` until the fault ends. A
-    /// slow reader is better than none, so it stays until another client shows that `init` works.
+    /// A timeout replaces the client process, and the new one may hang in `init` until the fault
+    /// ends. A slow reader is better than none, so it stays until another client shows that `init`
+    /// works. Each tick moves the deadline again, so it passes `READER_GRACE` after the last fault.
     pub(super) fn extend_readers_deadline(&mut self, client: usize, clock: Duration) {
         if !self.clients.readers.contains(&client) || self.nemesis.active.is_empty() {
             return;
         }
         let reader = &mut self.clients.all[client];
         let Some(pending) = &mut reader.pending else { return };
-        // A process that the reader shares with other clients must be replaced for their sake. A
-        // reader shares only the first process of its node, and those have the lowest numbers.
+        // A process that the reader shares with other clients must be replaced for their sake.
+        // `endpoint` is the number of the reader's process. Only the first process of a node is
+        // ever shared with a reader, and those processes have the numbers of their nodes.
         let has_own_process = reader.endpoint >= self.nodes.len();
         // An `init` that has succeeded since the request was sent shows that a new process could
         // start.
