@@ -10,8 +10,9 @@
 //! | `read n1` | a linearizable read | `n1 serves read 1` |
 //! | `state n1` | a local read | none: it is answered at once |
 //!
-//! An effect names a request by a number that the cluster gave it. The command does not show that
-//! number, so [`Clients`] counts the requests in the same way as the cluster.
+//! An effect names a request by a number that the cluster gave it: `1#2` is the second write at n1,
+//! and `read 2` is a replica's second linearizable read. The command does not show that number, so
+//! [`Clients`] counts the requests in the same way as the cluster.
 
 use std::collections::BTreeMap;
 
@@ -95,6 +96,8 @@ impl Clients {
         }
         self.observe_answers(effects, cluster, order);
 
+        // Every frame gets a copy of the list, so the list must stay short. The oldest requests are
+        // forgotten even if they still wait, and their answers are then ignored.
         let excess = self.requests.len().saturating_sub(REQUESTS_MAX);
         self.requests.drain(..excess);
     }
@@ -109,6 +112,7 @@ impl Clients {
         let request = |kind, value, name| Request { node: node.clone(), kind, value, state, name };
         match verb {
             "submit" => {
+                // `submit n1 x y` makes two writes, each with its own number and its own reply.
                 for value in arguments {
                     let count = self.write_counts.entry(id).or_default();
                     *count += 1;
@@ -126,7 +130,8 @@ impl Clients {
             "state" if arguments.is_empty() => {
                 self.requests.push(request(RequestKind::LocalRead, String::new(), String::new()));
             }
-            // The replica forgets its clients, even if it later applies their writes.
+            // The replica forgets its clients, even if it later applies their writes. The counts
+            // are not reset, because the cluster never reuses a number.
             "crash" | "restart" | "wipe" => {
                 for request in &mut self.requests {
                     if request.node == node && request.state == RequestState::Waiting {
@@ -146,7 +151,8 @@ impl Clients {
             }
             request.state = request.state_after(effects);
             // The effect says only that a read is served, so its result comes from the replica.
-            // That is the state after the whole command, which may have later writes too.
+            // Only the state after the whole command is available, so the result may include writes
+            // that the replica applied after it served the read.
             let is_read = request.kind != RequestKind::Write;
             if is_read && request.state == RequestState::Answered {
                 request.value = visible_values(cluster, &request.node, order);
@@ -186,9 +192,10 @@ fn find_node(cluster: &Cluster, name: &str) -> Option<NodeId> {
 
 /// Returns the result of a read at this replica: the values that it has applied.
 ///
-/// With one order of all writes, `x=2` replaces an earlier `x=1`. Without one, the position in a
-/// replica's log does not say which of two writes wins, so the read shows both. A value without `=`
-/// has no key, and replaces nothing. A replica that is down by now shows no values.
+/// If all replicas apply writes in the same order (`Order::Total`), `x=2` replaces an earlier
+/// `x=1`. Otherwise another replica may apply the two writes the other way round, so the local
+/// order does not say which write wins, and the read shows both. A value without `=` has no key,
+/// and replaces nothing. A replica that is down by now shows no values.
 fn visible_values(cluster: &Cluster, node: &str, order: Order) -> String {
     let Some(id) = find_node(cluster, node) else { return String::new() };
     let Some(replica) = &cluster.nodes[&id].replica else { return String::new() };

@@ -1,8 +1,9 @@
 //! The course: lessons that are written for a student, and are read in order.
 //!
-//! A lesson is a [script](synod_sim::script) in `course/`. Blank lines divide it into *blocks*.
-//! A block is one step of the lesson, and its comment is the text of that step. A comment that
-//! begins with one of these *tags* is not part of that text:
+//! A lesson is a file in `course/` with a [script](synod_sim::script): commands for a simulated
+//! cluster, and `#` comments. Blank lines divide it into *blocks*. A block is one step of the
+//! lesson: the page runs its commands, and shows its comments to the student. A comment that begins
+//! with one of these *tags* is not shown there, but is data about the lesson:
 //!
 //! | tag | meaning |
 //! |---|---|
@@ -74,8 +75,8 @@ pub(crate) struct Chapter {
 pub(crate) struct Lesson {
     /// The name in `synod play NAME` and in `#lesson=NAME`.
     pub(crate) name: &'static str,
-    /// The name in the route `story/NAME`, from which the page gets the script. It equals `name`.
-    /// The field exists because the page reads it from every entry of its contents.
+    /// A copy of `name`, under the key by which the page identifies an entry of its contents. The
+    /// page gets the script from the route `story/NAME`.
     story: &'static str,
     protocol: String,
     pub(crate) title: String,
@@ -83,7 +84,7 @@ pub(crate) struct Lesson {
     /// The step that ends with the question, counted from 0.
     question_step: usize,
     choices: Vec<String>,
-    /// The index of the right choice.
+    /// The index of the right choice in `choices`, or `None` if the file has no `right:` tag.
     right_choice: Option<usize>,
     /// The explanation, with a line feed between its paragraphs.
     answer: String,
@@ -96,11 +97,12 @@ pub(crate) struct Lesson {
     pub(crate) script: String,
 }
 
-/// A history that shows what a consistency level means.
+/// A *history*, which is the operations of some clients, that shows what a consistency level means.
 #[derive(Serialize)]
 struct Example {
     is_allowed: bool,
-    /// The history, in the checker's textbook notation.
+    /// The history, in the textbook notation of `synod check`. In `Ann: w(x,1); Bob: r(x,0)`, Ann
+    /// writes 1 to `x`, and Bob reads 0 from `x`.
     history: String,
     remark: String,
 }
@@ -125,11 +127,13 @@ impl Lesson {
                 steps.push(block.script);
             }
         }
+        // Each step ends with a line feed, so this restores the blank line between two steps, by
+        // which the page tells them apart.
         lesson.script = steps.join("\n");
         lesson
     }
 
-    /// Stores the value of a tag that stands in the block of this step.
+    /// Stores the value of a tag. `step` is the number of the step whose block has the tag, from 0.
     fn set(&mut self, tag: Tag, value: String, step: usize) {
         match tag {
             Tag::Protocol => self.protocol = value,
@@ -219,6 +223,8 @@ impl Block {
             } else if let Some(continuation) = line.strip_prefix("#   ")
                 && let Some((_, value)) = block.tags.last_mut()
             {
+                // An indented comment continues the block's latest tag. Before the first tag it has
+                // nothing to continue, and stays in the script as ordinary text.
                 value.push(' ');
                 value.push_str(continuation);
             } else {

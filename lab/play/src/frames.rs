@@ -1,12 +1,17 @@
-//! The data from which the page draws a cluster.
+//! The data from which the playground's page draws a simulated cluster.
 //!
-//! A *frame* is the whole cluster at one moment: its replicas, the packets in flight, and the step
-//! that led there. `game` makes a frame after each command of a script, and `command::film` after
-//! each event of a simulated run.
+//! A *frame* is the whole cluster after one *step*: its replicas, the packets in flight, and the
+//! step's *effects*, a line of text for each thing that happened. Steps are of two kinds:
 //!
-//! Frames reach the page as JSON, so the scripts in `page/` depend on the serialized names of these
-//! fields. Replicas are named as in scripts, such as `n1`. Long lists and texts are shortened, so
-//! that a frame stays small however long the game is.
+//! - In a *game*, a step is a command of the user, such as `crash n1`. The list of commands is the
+//!   game's *script*. The module `game` makes these frames.
+//! - In a *simulated run*, which the user only watches, a step is an event of the simulator. The
+//!   module `command::film` makes these frames. They lack the lies, the clients' requests, the
+//!   timers, and the `delayed_until` and `truth` of a packet.
+//!
+//! Frames reach the page as JSON, so the JavaScript in `page/` depends on the serialized names of
+//! these fields. Replicas are named as in scripts, such as `n1`. Long lists and texts are
+//! shortened, so that a frame stays small however long the game is.
 
 use serde::Serialize;
 use synod_core::{NodeId, Time};
@@ -29,8 +34,8 @@ pub(crate) const EFFECTS_MAX: usize = 60;
 pub(crate) struct Frame {
     /// The simulated time, in microseconds.
     pub(crate) time: u64,
-    /// The hash of all effects so far, in hexadecimal. `synod simulate` computes the same hash for
-    /// the same run.
+    /// The hash of the run so far, in hexadecimal. `synod simulate` computes the same hash for the
+    /// same run, so the user can check that the page shows that very run.
     pub(crate) hash: String,
     #[serde(flatten)]
     pub(crate) explanation: Explanation,
@@ -56,7 +61,7 @@ pub(crate) fn to_micros(time: Time) -> u64 {
 pub(crate) struct Explanation {
     /// One line for each effect, such as `n1 records Vote { .. }`.
     pub(crate) effects: Vec<String>,
-    /// The reasons that the protocol has for these effects.
+    /// The sentences that explain the step's command and effects, each with its source in a paper.
     pub(crate) whys: Vec<Why>,
 }
 
@@ -76,7 +81,8 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    /// `flights` is an iterator so that packets beyond the limit are counted, but never formatted.
+    /// Counts the packets in flight, and keeps the first `FLIGHTS_MAX` of them. `flights` is a lazy
+    /// iterator, so the packets beyond that limit are never formatted.
     pub(crate) fn new(
         flights: impl ExactSizeIterator<Item = Packet>,
         lost: Vec<u64>,
@@ -105,7 +111,8 @@ pub(crate) struct Packet {
     pub(crate) kind: String,
     /// The packet in words, shortened for the page.
     pub(crate) text: String,
-    /// The time at which the packet's delay ends, in microseconds. It is 0 if there is no delay.
+    /// The simulated time until which the command `delay` holds the packet back, in microseconds.
+    /// It is 0 if the packet was not delayed.
     #[serde(rename = "until")]
     pub(crate) delayed_until: u64,
     /// The packet that an honest sender would have sent, if this one was falsified: by a Byzantine
@@ -162,8 +169,8 @@ pub(crate) struct ReplicaView {
     pub(crate) timer: Option<Timer>,
 }
 
-/// A replica's place in the protocol. A replica that is down has only its promise, because that is
-/// read from its disk.
+/// A replica's place in the protocol. While the replica is down, all fields but `promise` are
+/// empty: the promise is read from the disk, and the other fields from the running replica.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct ReplicaStatus {
     /// The role, such as `leader` or `pre-candidate`.
@@ -182,7 +189,8 @@ pub(crate) struct ReplicaStatus {
 pub(crate) struct Log {
     /// The last position that the snapshot covers, or 0 without a snapshot.
     pub(crate) base: u64,
-    /// The number of entries that are left out between the snapshot and `cells`.
+    /// The number of entries between the snapshot and `cells`, which are left out to keep the frame
+    /// small.
     pub(crate) hidden: usize,
     /// The latest entries, in the order of their positions.
     #[serde(rename = "log")]

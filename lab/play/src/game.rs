@@ -2,7 +2,9 @@
 //! frame is the state of the cluster as the page draws it.
 //!
 //! A *game* is what the user does with one cluster, and its whole state is its
-//! [script](synod_sim::script). So every request runs the script from its first command, and the
+//! [script](synod_sim::script): the commands so far, such as `cluster 3` and `crash n1`. Running a
+//! command yields its *effects*, a line of text for each thing that happened. Nothing is kept
+//! between the page's requests, so every request runs the script from its first command, and the
 //! cost of a click grows with the game. The limits here bound that cost.
 //!
 //! Only new frames are drawn. For example, after the user's eleventh click the page sends eleven
@@ -41,7 +43,8 @@ pub(crate) const FRAMES_MAX: usize = 150;
 pub(crate) struct ScriptResult {
     /// The number of the first frame in `frames`.
     pub(crate) first: usize,
-    /// One frame for each command from `first` on, as far as the script has run.
+    /// One frame for each command from `first` on, as far as the script has run. It is empty if the
+    /// script stopped before the command `first`.
     pub(crate) frames: Vec<Frame>,
     /// The reason why the script stopped, or `None` if all of its commands succeeded.
     pub(crate) error: Option<ScriptFailure>,
@@ -59,7 +62,8 @@ pub(crate) struct ScriptFailure {
     pub(crate) is_violation: bool,
 }
 
-/// Plays a script, and returns its frames, except for the first `known_frames`.
+/// Plays a script with the protocol `S`, and returns its frames, except for the first
+/// `known_frames`, which the page does not need. `whys` has the explanations for the frames.
 #[must_use]
 pub(crate) fn play<S: Shown>(script: &str, known_frames: usize, whys: &Whys) -> ScriptResult {
     // The user may open a script from the protocols' tests, in which the expected effects follow
@@ -72,7 +76,8 @@ pub(crate) fn play<S: Shown>(script: &str, known_frames: usize, whys: &Whys) -> 
     if let Err(failure) = check_size(&commands) {
         return ScriptResult { first: first_unknown, frames: Vec::new(), error: Some(failure) };
     }
-    // The number of the first of the last `FRAMES_MAX` commands.
+    // Only the last `FRAMES_MAX` commands may get a frame. With 200 commands and a limit of 150,
+    // those are the commands 51 to 200.
     let first_within_limit = (commands.len() + 1).saturating_sub(FRAMES_MAX);
     let first = first_unknown.max(first_within_limit);
 
@@ -80,8 +85,8 @@ pub(crate) fn play<S: Shown>(script: &str, known_frames: usize, whys: &Whys) -> 
     let mut clients = Clients::default();
     let mut frames = Vec::new();
     for (number, command) in (1..).zip(commands) {
-        // The prefix `quietly` would hide the effects of a command: the lines that say what it did.
-        // The clients learn their answers from those, so the prefix is dropped.
+        // The prefix `quietly` would hide the command's effects. It is dropped, because `clients`
+        // reads the effects to learn which writes and reads have been answered.
         let command = command.strip_prefix("quietly ").unwrap_or(command).trim_start();
         let mut effects = String::new();
         let result = runner.line(number, command, &mut effects);
@@ -89,11 +94,14 @@ pub(crate) fn play<S: Shown>(script: &str, known_frames: usize, whys: &Whys) -> 
         // A command that violates a property has run, and its frame shows the violation.
         let is_violation = result.as_ref().is_err_and(|error| error.violated_property().is_some());
         let has_run = result.is_ok() || is_violation;
-        // There is nothing to draw until a `cluster` command has created the replicas. `S::SCRIPTS`
-        // is the order of writes that the protocol guarantees at every step.
+        // The runner refuses every command before the first `cluster`. So a command that has run
+        // always has a cluster to draw, and the frames have no gaps.
         if has_run && let Some(cluster) = runner.cluster() {
-            // A request may be answered many commands later, so the clients see every command.
-            clients.observe(command, &effects, cluster, S::SCRIPTS);
+            // The result of a read depends on whether all replicas apply writes in the same order.
+            let write_order = S::SCRIPTS;
+            // A frame lists the requests of earlier commands too, so `clients` must also see the
+            // commands that get no frame.
+            clients.observe(command, &effects, cluster, write_order);
             if number >= first {
                 let whys = whys.of_step(S::NAME, command, &effects);
                 frames.push(draw_frame::<S>(cluster, &clients, &effects, whys, runner.hash()));
@@ -130,6 +138,7 @@ fn draw_frame<S: Shown>(
 ) -> Frame {
     let mut nodes: Vec<ReplicaView> =
         cluster.nodes.keys().map(|id| draw_replica::<S>(cluster, *id)).collect();
+    // This marks the entries that another replica's decision will overwrite, and shortens the logs.
     replicas::finish_logs::<S>(&mut nodes);
     let effects = effects.lines().take(EFFECTS_MAX).map(shorten).collect();
     let flights = cluster.flights.iter().map(draw_packet);
@@ -153,7 +162,8 @@ fn draw_replica<S: Shown>(cluster: &Cluster, id: NodeId) -> ReplicaView {
     view.is_liar = cluster.liars.nodes.contains(&id);
     view.is_disk_stuck = node.disk.stuck;
     if let Some(replica) = replica {
-        // A script's pause outlasts a crash, but a crashed replica is shown as down.
+        // `node.paused` stays set after a crash. It counts only here, while the replica exists, so
+        // that a crashed replica is shown as down.
         if node.paused {
             view.process = "paused";
         }

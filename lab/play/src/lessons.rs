@@ -1,10 +1,11 @@
-//! Lists everything that the page can open by name, and finds the script for a name.
+//! Lists everything that the playground's page can open by name, and finds the *script* for a name:
+//! the commands that the page gives to a simulated cluster. There are two kinds:
 //!
-//! The lessons of the [course](crate::course) come first. Then come the *stories*: the scripts of
-//! [`crate::scripts`], to each of which `lessons.txt` gives a title, a question and its answer.
-//! Stories are not on the page's menu, and open only by name, as in `synod play raft/figure-8`.
-//! Most of them are *golden traces*: scripts with their expected effects, which the tests of the
-//! protocols replay.
+//! - The *lessons* of the [course](crate::course) are written for students, and are on the menu.
+//! - The *stories* are the scripts of [`crate::scripts`]. `lessons.txt` gives each of them a title,
+//!   a question and its answer. They open only by name, as in `synod play raft/figure-8`. Most are
+//!   *golden traces*: scripts with their expected output (*effects*), which the tests of the
+//!   protocols replay.
 
 use serde_json::{Value, json};
 use synod_sim::script::plain;
@@ -42,7 +43,8 @@ impl Story {
     /// The protocol that runs the story. The script's directory is named after it.
     fn protocol(&self) -> &'static str {
         let directory = self.name.split('/').next().unwrap_or_default();
-        // Asynchronous primary-backup has its own directory, but is only a mode of primary-backup.
+        // The directory `primary-backup-async` names no protocol. Its scripts run primary-backup,
+        // and select the asynchronous mode themselves, with the option `replication=async`.
         directory.strip_suffix("-async").unwrap_or(directory)
     }
 
@@ -60,8 +62,8 @@ impl Story {
     }
 }
 
-/// Parses `lessons.txt`. It skips a malformed line, and a story before the first chapter. That
-/// cannot go unnoticed: a test requires every embedded script to be listed.
+/// Parses `lessons.txt`. It skips `#` comments, malformed lines, and a story before the first
+/// chapter. A story that is skipped by mistake makes the test `every_story_is_one_lesson` fail.
 fn story_chapters() -> Vec<StoryChapter> {
     let mut chapters: Vec<StoryChapter> = Vec::new();
     for line in include_str!("lessons.txt").lines().filter(|line| !line.starts_with('#')) {
@@ -76,7 +78,8 @@ fn story_chapters() -> Vec<StoryChapter> {
     chapters
 }
 
-/// Lists all chapters for the page. The chapters of the course come first, and have `course` set.
+/// Lists all chapters for the page, those of the course first. The page puts a chapter on its menu
+/// only if `course` is true. It needs the stories too, for their protocols, titles and questions.
 pub(crate) fn chapters() -> Value {
     let mut chapters = Vec::new();
     for chapter in course::CHAPTERS.iter() {
@@ -153,6 +156,8 @@ mod tests {
         let forbidden_endings = [".rs", ".md", ".trace", ".txt"];
         for text in texts {
             let text = text.to_lowercase();
+            // A dot stays in its word, so that `log.rs` is seen as a file. A sentence's final dot
+            // is then trimmed, so that `test.` is seen as `test`.
             for word in text.split(|letter: char| !letter.is_alphanumeric() && letter != '.') {
                 let word = word.trim_end_matches('.');
                 let is_file = forbidden_endings.iter().any(|ending| word.ends_with(ending));
@@ -180,6 +185,8 @@ mod tests {
             assert_eq!(last.hash, format!("{hash:016x}"), "{}", story.name);
 
             for effect in played.frames.iter().flat_map(|frame| &frame.explanation.effects) {
+                // A *subject* is the key of an explanation. Sending a message has none, because the
+                // message is explained when it arrives.
                 let Some(subject) = subject(effect) else { continue };
                 let needs_reason = !reports.contains(&subject.as_str());
                 if needs_reason && WHYS.of(protocol.name, &subject).is_none() {

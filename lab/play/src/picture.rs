@@ -1,4 +1,4 @@
-//! The picture of a replica's log, in a form that fits every protocol.
+//! The picture of a replica's log on the playground's page, in a form that fits every protocol.
 //!
 //! A *picture* has a *cell* for each entry of the log. It is drawn by replaying the records on the
 //! replica's disk, oldest first. Each protocol has its own records, so it implements [`Shown`] to
@@ -20,7 +20,7 @@ pub(crate) const MAIN_BRANCH: u32 = 0;
 /// The text of an entry without commands. Such an entry fills a gap, or begins a term.
 pub(crate) const NO_COMMANDS: &str = "∅";
 
-/// How the playground shows a protocol.
+/// How the playground shows a protocol. `Family` is the simulator's description of the protocol.
 pub(crate) trait Shown: Family {
     /// The protocol's word for [`Status::term`](synod_core::Status::term), such as `ballot` or
     /// `view`. It is empty if the protocol has no terms.
@@ -31,7 +31,9 @@ pub(crate) trait Shown: Family {
     const FIRST_SCRIPT: &'static str;
 
     /// Whether entries with the same position and content, but of different terms, are different
-    /// entries. In Raft they are. In Paxos a value keeps its identity from ballot to ballot.
+    /// entries. In Raft they are. In Paxos a value keeps its identity from ballot to ballot. This
+    /// determines whether an entry is shown as doomed when another replica has decided the same
+    /// content at that position, but in another term.
     const TERM_IDENTIFIES_ENTRY: bool = false;
 
     /// Applies one record to the picture. Records come in the order in which they were written.
@@ -90,7 +92,8 @@ pub(crate) enum CellState {
     Written,
     /// The replica knows that the entry is decided.
     Decided,
-    /// The entry has lost its position: another one was decided there, or is on the best chain.
+    /// The entry has lost its position: some replica has decided a different entry there. A block
+    /// is doomed while it is not on its replica's best chain.
     Doomed,
 }
 
@@ -104,7 +107,8 @@ impl Picture {
 
     /// Removes the entries at `first` and at all later positions.
     pub(crate) fn truncate_from(&mut self, first: u64) {
-        // The main branch has the lowest number, so this key precedes all cells of its position.
+        // `split_off` removes the cells from this key on. The main branch has the lowest number, so
+        // that includes every branch at `first`.
         self.cells.split_off(&(first, MAIN_BRANCH));
     }
 
@@ -119,13 +123,20 @@ impl Picture {
     /// Replaces the entries up to and including `last` by a snapshot.
     pub(crate) fn compact_to(&mut self, last: u64) {
         self.base = last;
+        // Unlike `truncate_from`, this keeps the part that is split off: the cells after `last`.
         self.cells = self.cells.split_off(&(last + 1, MAIN_BRANCH));
     }
 
-    /// Like `compact_to`, for a log whose entries build on each other. If the entry at `last` has
-    /// another mark than the snapshot, the log conflicts with it, and the later entries go too.
+    /// Like `compact_to`, for a log whose entries build on each other, as in Raft. `mark` is the
+    /// term of the snapshot's last entry.
+    ///
+    /// If the log has an entry of another term at `last`, the later entries continue a history that
+    /// the snapshot has replaced, so they are removed too. A log that ends before `last` has no
+    /// later entries to remove.
     pub(crate) fn rebase(&mut self, last: u64, mark: &str) {
-        if self.cells.get(&(last, MAIN_BRANCH)).is_some_and(|cell| cell.mark != mark) {
+        let own_entry = self.cells.get(&(last, MAIN_BRANCH));
+        let conflicts_with_snapshot = own_entry.is_some_and(|cell| cell.mark != mark);
+        if conflicts_with_snapshot {
             self.truncate_from(last);
         }
         self.compact_to(last);
@@ -148,7 +159,8 @@ fn command_text(command: &Command) -> String {
 }
 
 /// The text of a cell that holds a configuration, such as `members n1 n2, learners n3`. During a
-/// membership change, a *joint* configuration also lists the voters of the old configuration.
+/// membership change, a *joint* configuration also lists the voters of the old configuration:
+/// `members n1 n2 n4, joint with n1 n2 n3`.
 #[must_use]
 pub(crate) fn members_text(members: &Members) -> String {
     let groups = [

@@ -19,11 +19,12 @@ pub(crate) struct PlayableProtocol {
     pub(crate) about: &'static str,
     /// The script with which the page begins when the user picks this protocol instead of a lesson.
     pub(crate) first_script: &'static str,
-    /// [`play`] for this protocol. It takes the script, the number of commands whose results the
-    /// page has already, and the explanations to show beside each step.
+    /// [`play`] for this protocol, which runs a script and returns the cluster's state after each
+    /// command. Its arguments are the script, the number of initial commands whose results the page
+    /// does not need, and the explanations to show beside each command.
     pub(crate) play: fn(&str, usize, &Whys) -> ScriptResult,
-    /// Runs a script as `synod simulate script` does, and returns its trace and its hash. A test
-    /// compares the playground with it.
+    /// Runs a script as `synod simulate script` does, and returns the output and the run's hash. A
+    /// test compares that hash with the hash from `play`, to show that both run a script alike.
     #[cfg(test)]
     pub(crate) replay: fn(&str) -> Result<(String, u64), synod_sim::script::ScriptError>,
 }
@@ -43,7 +44,8 @@ impl PlayableProtocol {
     }
 }
 
-/// Makes the table from a list of the form `raft: Raft, paxos: Paxos,`.
+/// Makes the table from a list of the form `raft: Raft, paxos: Paxos,`, with which `each_protocol!`
+/// calls this macro. `Simulated<Raft>` is the simulator's type for Raft, and implements `Shown`.
 macro_rules! protocol_table {
     ($($module:ident: $protocol:ident,)*) => {
         &[$(PlayableProtocol::of::<Simulated<synod_protocols::$module::$protocol>>()),*]

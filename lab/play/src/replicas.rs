@@ -1,12 +1,14 @@
 //! Draws the replicas of a [frame](crate::frames), which is the page's view of a cluster at one
 //! moment. It serves the user's scripts and simulated runs alike.
 //!
-//! It takes two passes. [`draw`] looks at one replica: it builds the log from the records on the
-//! disk, so a replica that is down has a log too. [`finish_logs`] then compares all logs, which
-//! shows what no single replica knows. For example, if n1 has decided `x` at position 3, then the
-//! undecided `y` at position 3 of n2 is *doomed*: it will be overwritten. Each entry of a log is
-//! drawn as a *cell*. Only a blockchain has cells off the *main branch*: the blocks of its losing
-//! forks.
+//! Each entry of a log is drawn as a *cell* of a *picture*. Only a blockchain has cells off the
+//! *main branch*: the blocks of its losing forks. Drawing takes two passes:
+//!
+//! 1. [`draw`] looks at one replica. It builds the log from the records on the disk, so a replica
+//!    that is down has a log too. The protocol `S` says what each record does to the picture.
+//! 2. [`finish_logs`] compares all logs, which shows what no single replica knows. For example, if
+//!    n1 has decided `x` at position 3, then the undecided `y` at position 3 of n2 is *doomed*: it
+//!    will be overwritten.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +25,8 @@ const CELLS_MAX: usize = 24;
 /// Draws one replica, which is `None` while it is down. The `written` records are on its disk, and
 /// a crash would lose the `pending` ones.
 ///
-/// The view has no faults, no applied commands and no timer: only the caller knows those.
+/// The view has no faults, no applied commands and no timer: only the caller knows those. Its log
+/// is complete, until `finish_logs` shortens it and sets `hidden`.
 pub(crate) fn draw<'a, S: Shown, M: Machine>(
     id: NodeId,
     replica: Option<&Replica<M>>,
@@ -38,6 +41,7 @@ pub(crate) fn draw<'a, S: Shown, M: Machine>(
     for record in pending {
         S::draw(record.typed(), &mut picture);
     }
+    // A blockchain uses this to move its best chain to the main branch, and to doom the forks.
     S::finish(replica.map(|replica| replica.protocol().typed()), &mut picture);
 
     let mut status = ReplicaStatus { promise: picture.promise, ..ReplicaStatus::default() };
@@ -46,7 +50,8 @@ pub(crate) fn draw<'a, S: Shown, M: Machine>(
     if let Some(replica) = replica {
         let reported = replica.status();
         status.role = role_name(reported.role);
-        if !S::TERM_NAME.is_empty() {
+        let has_terms = !S::TERM_NAME.is_empty();
+        if has_terms {
             status.term = format!("{} {}", S::TERM_NAME, reported.term);
         }
         status.leader = reported.leader.map(|leader| format!("{leader:?}"));
@@ -56,6 +61,7 @@ pub(crate) fn draw<'a, S: Shown, M: Machine>(
     let mut cells: Vec<Cell> = picture.cells.into_values().collect();
     for cell in &mut cells {
         // The records alone may not show a decision: Raft keeps its commit index only in memory.
+        // A block of a losing fork is not decided, although its height may be.
         if cell.branch == MAIN_BRANCH && cell.at <= last_decided {
             cell.state = CellState::Decided;
         }
@@ -89,9 +95,11 @@ fn role_name(role: Role) -> String {
 /// Marks the doomed entries, and then cuts each log down to its latest cells. In the other order, a
 /// long log would already have lost the decisions that doom the entries of a short one.
 pub(crate) fn finish_logs<S: Shown>(replicas: &mut [ReplicaView]) {
-    // Without a total order, replicas may rightly hold different entries at one position. `SCRIPTS`
-    // is the order that the protocol guarantees at every step of a script.
-    if S::SCRIPTS == Order::Total {
+    // `SCRIPTS` is the order of entries that the protocol guarantees at every moment. In causal
+    // broadcast and proof of work it is not total: replicas may rightly hold different entries at
+    // one position, so one replica's decision dooms no entry of another replica.
+    let has_total_order = S::SCRIPTS == Order::Total;
+    if has_total_order {
         mark_doomed::<S>(replicas);
     }
     for replica in replicas {
@@ -110,8 +118,8 @@ fn mark_doomed<S: Shown>(replicas: &mut [ReplicaView]) {
         }
     }
     for cell in replicas.iter_mut().flat_map(|replica| &mut replica.log.cells) {
-        // The protocol's `finish` judges the blocks of forks. A decided entry stays decided even if
-        // another replica disagrees, so that the page shows such a violation as it is.
+        // `S::finish` has already marked the blocks of forks. A decided entry stays decided even if
+        // another replica has decided differently, so that the page shows both decisions.
         if cell.branch != MAIN_BRANCH || cell.state == CellState::Decided {
             continue;
         }

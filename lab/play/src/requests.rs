@@ -1,5 +1,8 @@
-//! Answers the page's requests `contents` and `play`, for the server and for the WebAssembly module
-//! alike. An answer depends only on its request: nothing is kept from one request to the next.
+//! Answers the requests `contents` and `play` of the playground's page, for the server and for the
+//! WebAssembly module alike.
+//!
+//! Nothing is kept from one request to the next. So with each `play`, the page sends its whole
+//! *script*: all the commands that the user has given to the simulated cluster so far.
 
 use serde_json::{Value, json};
 
@@ -8,7 +11,8 @@ use crate::lessons;
 use crate::protocols::{self, PROTOCOLS};
 use crate::whys::WHYS;
 
-/// Lists what the page can open: protocols with their first scripts, and the lessons.
+/// Lists what the page can open: the protocols, and the lessons by chapter. A protocol's
+/// `beginning` is the script that the page plays when the user picks that protocol.
 pub(crate) fn contents() -> Value {
     let mut protocols = Vec::new();
     for protocol in PROTOCOLS {
@@ -38,7 +42,8 @@ pub(crate) fn play(body: &[u8]) -> Result<String, String> {
     let script = request["script"].as_str().ok_or("`script`: a text expected")?;
     // `known` only saves work, so without a valid number no frame counts as known.
     let known_frames = request["known"].as_u64().unwrap_or(0);
-    // No game has more frames, and a huge number would overflow when the next frame is counted.
+    // `protocol.play` adds 1 to this number, which must not overflow. The cap changes no frames,
+    // because a script with more than `COMMANDS_MAX` commands is refused anyway.
     let known_frames = known_frames.min(COMMANDS_MAX as u64) as usize;
 
     let result = (protocol.play)(script, known_frames, &WHYS);

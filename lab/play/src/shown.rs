@@ -1,13 +1,24 @@
 //! How the playground draws each protocol's log.
 //!
 //! A protocol's `draw` applies one record of the disk to a [`Picture`], which has a *cell* for each
-//! entry of the log. A cell has a position, a label such as the entry's term, and a text. A record
-//! puts an entry into a cell, marks cells as decided, replaces cells by a snapshot, or is a promise
-//! to other replicas, such as a vote. The picture shows only the latest promise. Other records are
-//! not shown, such as `Life`, which counts the replica's restarts.
+//! entry of the log. A cell has a position, a label (`mark`) such as the entry's term, and a text.
+//! A record does one of these things:
+//!
+//! - It writes an entry (`put`), or marks entries as decided (`decide`). Raft and primary-backup
+//!   have no record of a decision, so the caller marks their cells from the replica's status.
+//! - It replaces the entries up to `picture.base` by a snapshot (`compact_to`). In Raft and
+//!   primary-backup each entry builds on the one before it. So they use `rebase`, which also
+//!   removes the later entries if the log conflicts with the snapshot.
+//! - It makes a promise to other replicas, such as a vote. The picture shows only the latest one.
+//! - It changes nothing that is shown. `Life`, for example, only counts the replica's restarts.
+//!
+//! `TERM_NAME` is the protocol's word for a term, and is empty if it has none.
+//! `TERM_IDENTIFIES_ENTRY` says that the same command in another term is another entry. It is false
+//! for Paxos and PBFT, which propose the same value again in a later ballot or view.
 //!
 //! Each `FIRST_SCRIPT` is what the page plays when the user picks the protocol. Its durations only
-//! have to give a working cluster, and their exact values are arbitrary.
+//! have to give a working cluster, and their exact values are arbitrary. The command `sync n1`
+//! completes the disk writes of n1.
 
 use synod_core::Index;
 use synod_protocols::ElectionTimer;
@@ -89,9 +100,10 @@ impl Shown for Simulated<MultiPaxos> {
                     multipaxos::Value::Batch(batch) => batch_text(batch),
                     multipaxos::Value::Members(members) => members_text(members),
                 };
+                // Positions are independent, so unlike in Raft the later entries stay.
                 picture.put(pvalue.at.0, format!("{:?}", pvalue.ballot), text);
             }
-            // This record stands for all positions up to `last`.
+            // One record decides all positions up to `last`. Those up to `base` have no cells.
             multipaxos::Record::Decided(last) => {
                 for at in picture.base + 1..=last.0 {
                     picture.decide(at);
@@ -150,6 +162,7 @@ impl Shown for Simulated<Pbft> {
             pbft::Record::PrePrepare { view, at, proposal } => {
                 picture.put(at.0, format!("{view:?}"), pbft_proposal_text(proposal));
             }
+            // The replica got this decision from others, so the record has no view for the label.
             pbft::Record::Learned { at, proposal } => {
                 picture.put(at.0, "learned".to_owned(), pbft_proposal_text(proposal));
                 picture.decide(at.0);
@@ -209,8 +222,9 @@ impl Shown for Simulated<PrimaryBackup> {
 }
 
 /// Causal broadcast has no positions that replicas share. A replica's cells are numbered in the
-/// order of its own records, and its vector clock is shown in place of a promise. A *cast* is one
-/// broadcast message, and the vector clock counts the casts that the replica has from each origin.
+/// order of its own records. A *cast* is one broadcast message, and a *vector clock* counts casts
+/// by the replica that sent them, their *origin*. The protocol makes no promises, so the vector
+/// clock of the latest record is shown in place of a promise.
 impl Shown for Simulated<Causal> {
     const TERM_NAME: &'static str = "";
     const FIRST_SCRIPT: &'static str = "cluster 3\nsubmit n1 hello\nsync n1\n";
@@ -233,7 +247,9 @@ impl Shown for Simulated<Causal> {
                     // not take.
                     causal::Body::Members(members) => format!("{members:?}"),
                 };
+                // The label `n2:3` means the third cast of n2.
                 picture.put(last + 1, format!("{:?}:{}", cast.origin, cast.number), text);
+                // `past` counts the casts from others that the origin had before it sent this one.
                 picture.promise =
                     format!("has seen {:?} and {:?}:{}", cast.past, cast.origin, cast.number);
             }
@@ -247,6 +263,8 @@ impl Shown for Simulated<Causal> {
 /// last block of the best chain.
 impl Shown for Simulated<Pow> {
     const TERM_NAME: &'static str = "height";
+    // `drawn=2s` simulates mining: a miner finds a block after a random time of 2 s on average. It
+    // uses `spacing` and resets the other options, so it must stand between them.
     const FIRST_SCRIPT: &'static str = concat!(
         "cluster 3 spacing=1s drawn=2s gossip_every=2s retarget_blocks=1000 confirmations=2\n",
         "run 5s\n",
@@ -284,6 +302,7 @@ impl Shown for Simulated<Pow> {
             // A replica that is down cannot name its tip, so its highest block stands in.
             None => match picture.cells.values().next_back() {
                 Some(highest) => highest.mark.clone(),
+                // Without blocks there is no chain to move.
                 None => return,
             },
         };
@@ -301,7 +320,8 @@ impl Shown for Simulated<Pow> {
 fn move_chain_to_main_branch(picture: &mut Picture, tip: String) {
     // Each block names only its parent, so the chain is followed from the tip downwards. A height
     // without the wanted block is skipped: a losing fork may be higher than the tip, because the
-    // best chain is the one with the most work.
+    // best chain is the one with the most work. A height with several blocks is listed several
+    // times. The repeats find nothing, because by then the wanted block is one height lower.
     let heights: Vec<u64> = picture.cells.keys().map(|(height, _)| *height).collect();
     let mut wanted_hash = tip;
     for height in heights.into_iter().rev() {

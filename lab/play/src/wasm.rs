@@ -1,4 +1,5 @@
-//! The exports of the WebAssembly module, which answers the page when there is no server.
+//! The exports of the WebAssembly module, which answers the playground's page when there is no
+//! server. It imitates the server's paths and HTTP statuses, so the page's own code is the same.
 //!
 //! A WebAssembly function takes and returns only numbers, so the request and the response pass
 //! through one buffer in the module's memory. For each request, `page/offline.js`:
@@ -7,6 +8,9 @@
 //! 2. calls [`answer_request`];
 //! 3. calls [`buffer_length`], then [`resize_buffer`] with that length to learn the new address,
 //!    and reads the response there.
+//!
+//! `no_mangle` exports a function under its own name, by which JavaScript calls it. A native build
+//! compiles this module too, but has no use for the exports.
 
 use std::cell::RefCell;
 
@@ -36,10 +40,10 @@ pub extern "C" fn buffer_length() -> usize {
 }
 
 /// Replaces the request in the buffer (a path, a line feed, a body) by its response, and returns
-/// the HTTP status. After a failure, the response is the error message.
+/// the HTTP status. Every failure has the status 400, and its error message as the response.
 #[cfg_attr(target_family = "wasm", unsafe(no_mangle))]
 pub extern "C" fn answer_request() -> u32 {
-    // A malformed request gets the empty path, which `route` refuses.
+    // A request that is not UTF-8, or has no line feed, gets the empty path, which `route` refuses.
     let request = String::from_utf8(BUFFER.take()).unwrap_or_default();
     let (path, body) = request.split_once('\n').unwrap_or_default();
     let (status, response) = match route(path, body) {

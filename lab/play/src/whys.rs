@@ -59,9 +59,11 @@ impl Whys {
         find(protocol).or_else(|| find(ANY_PROTOCOL))
     }
 
-    /// Explains a command, and then its effects, of which each line of `effects` has one. A subject
-    /// without a line in `whys.txt` is passed over, because an effect that only reports a replica's
-    /// state needs no reason. The command is empty for an event of a simulated run.
+    /// Returns the explanations of a step: first for its `command`, then for its `effects`, which
+    /// has one effect per line. The command is empty if the step is an event of a simulated run.
+    ///
+    /// A subject without a line in `whys.txt` is skipped, because not everything needs a reason.
+    /// For example, some effects only report a replica's state.
     #[must_use]
     pub(crate) fn of_step(&self, protocol: &str, command: &str, effects: &str) -> Vec<Why> {
         let verb = command.split(' ').next().unwrap_or_default();
@@ -81,7 +83,8 @@ impl Whys {
     }
 }
 
-/// Returns the subject under which an effect is explained.
+/// Returns the subject under which an effect is explained, or `None` if the effect has none. A line
+/// with too few words for any of these forms has no subject.
 ///
 /// | effect | meaning | subject |
 /// |---|---|---|

@@ -1,5 +1,6 @@
-//! Records a *film*: the last steps of a simulated run, as [frames](crate::frames) for the page. If
-//! the run violates a property, the violation is the last step.
+//! Records a *film*: the last steps of a simulated run, for the playground's page. Each step has a
+//! [frame](crate::frames), which is the state of the cluster, with a line of text for each *effect*
+//! of the step. If the run violates a property, such as agreement, the violation is the last step.
 //!
 //! The simulator handles one *event* at a time, such as the arrival of a packet, and writes what
 //! happens in it to a *trace*. A *step* is an event that has left something in the trace. A random
@@ -81,7 +82,7 @@ macro_rules! film_table {
 /// Each protocol's name, and [`film`] for that protocol.
 pub(super) const FILM_BY_PROTOCOL: &[(&str, FilmFn)] = synod_protocols::each_protocol!(film_table);
 
-/// Runs a seed, and keeps its last steps.
+/// Runs a seed, and keeps its last steps. `whys` has the explanations that are shown beside them.
 ///
 /// # Errors
 /// If the options are invalid.
@@ -114,17 +115,14 @@ fn film<S: Shown>(
     let outcome = Simulator::of::<S>().run_observed(seed, options, recorder, observer)?;
     let mut latest = latest.take();
 
-    // The observer misses a violation that is found after the last event, as by a check of the
-    // whole history. It also misses a panic, which ends the simulator in the middle of an event.
-    // The added step repeats the last frame, so a film without any step cannot get one. The
-    // observer has taken all earlier entries of the trace, so `happenings` has only the rest.
     let violation = outcome.violation.as_ref();
+    // The observer misses a violation that is found after the last event, as by a check of the
+    // whole history. It also misses a panic, which stops the simulator in the middle of an event.
     if let Some(violation) = violation
         && !latest.ends_with_violation
-        && let Some(last) = latest.steps.back()
     {
-        let step = late_violation_step(&last.frame, violation.property, &outcome.happenings);
-        latest.push(step);
+        // `happenings` has only the entries of the trace that the observer has not taken.
+        latest.push_late_violation(violation.property, &outcome.happenings);
     }
     Ok(Film {
         protocol: S::NAME,
@@ -164,6 +162,19 @@ impl LatestSteps {
         }
         self.steps.push_back(step);
     }
+
+    /// Adds a step for a violation that the observer did not see. The simulation is gone by then,
+    /// so the step repeats the last frame, with the rest of the `trace` as its effects.
+    fn push_late_violation(&mut self, property: &str, trace: &[TraceEvent]) {
+        // A film without steps has no frame to repeat. `Film::property` still names the violation.
+        let Some(last) = self.steps.back() else { return };
+        let mut frame = last.frame.clone();
+        let effects = trace.iter().filter_map(effect_text).take(EFFECTS_MAX).collect();
+        frame.explanation = Explanation { effects, whys: Vec::new() };
+        // The page would otherwise show the losses of the previous step a second time.
+        frame.network.lost.clear();
+        self.push(Step { title: violation_title(property), frame });
+    }
 }
 
 /// Draws the cluster after an event that has left this `trace`.
@@ -174,17 +185,19 @@ fn draw_step<S: Shown>(
     whys: &Whys,
 ) -> Step {
     let mut effects: Vec<String> = trace.iter().filter_map(effect_text).collect();
-    // An event has no command, so only its effects are explained. That includes the effects which
-    // the frame has no room to list.
+    // No user's command caused the event, so the command is empty. The list of effects is cut only
+    // afterwards, so that the effects which the frame has no room for are explained too.
     let whys = whys.of_step(S::NAME, "", &effects.join("\n"));
     effects.truncate(EFFECTS_MAX);
 
     // `stills` yields a view of each machine. The cache saves reading an unchanged log again.
     let mut nodes: Vec<ReplicaView> =
         world.stills(log_cache).map(|machine| draw_replica::<S>(&machine)).collect();
+    // This marks the entries that another replica's decision will overwrite, and shortens the logs.
     replicas::finish_logs::<S>(&mut nodes);
 
     let flights = world.under_way();
+    // A lost packet is no longer in flight, so only the trace has its number.
     let mut lost = Vec::new();
     for entry in trace {
         if let TraceKind::Lost { flight, .. } = entry.what {
@@ -207,17 +220,6 @@ fn draw_step<S: Shown>(
         None => event_title(trace),
     };
     Step { title, frame }
-}
-
-/// Makes a step for a violation that the observer did not see. The simulation is gone by then, so
-/// the step repeats the `last` frame, with the rest of the `trace` as its effects.
-fn late_violation_step(last: &Frame, property: &str, trace: &[TraceEvent]) -> Step {
-    let effects = trace.iter().filter_map(effect_text).take(EFFECTS_MAX).collect();
-    let mut frame = last.clone();
-    frame.explanation = Explanation { effects, whys: Vec::new() };
-    // The page would otherwise show the losses of the previous step a second time.
-    frame.network.lost.clear();
-    Step { title: violation_title(property), frame }
 }
 
 /// Draws a machine's replica together with the faults that the simulator has given it.

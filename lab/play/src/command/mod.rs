@@ -1,9 +1,10 @@
-//! The command `synod play`, in its three modes:
+//! The command `synod play`, which opens the *playground*: a web page on which the user steps
+//! through a simulated cluster. The command has three modes:
 //!
-//! - Without flags, `server` serves the playground, and a lesson's name selects where it opens.
-//! - With the flags of `synod simulate`, it also serves the last steps of that run. `film` records
-//!   them, and `run` encodes them for the page.
-//! - With `--embed`, it prints a `page` that needs no server.
+//! - By default it serves the page (module `server`). A lesson's name selects where the page opens.
+//! - With the flags of `synod simulate`, it first runs that simulation, and also serves its *film*:
+//!   the last steps of the run. The module `film` records them, and `run` encodes them as JSON.
+//! - With `--embed`, it prints a page that needs no server (module `page`), and exits.
 
 mod film;
 mod page;
@@ -35,6 +36,8 @@ pub struct Options {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["port", "RunArgs"])]
     embed: Option<PathBuf>,
 
+    // This is `Some` if the user gives any of these flags. In `conflicts_with_all` above,
+    // `RunArgs` is clap's name for the whole group.
     #[command(
         flatten,
         next_help_heading = "Watch the last steps of a simulated run (flags of `synod simulate`)"
@@ -43,7 +46,8 @@ pub struct Options {
 }
 
 /// Runs `synod play`. It serves until the process is stopped, unless the options only ask for
-/// output. After an error, it prints the message and returns the exit status 2.
+/// output. After an error, it prints the message and returns the exit status 2, as
+/// `synod simulate` does.
 #[must_use]
 pub fn run(options: &Options) -> ExitCode {
     match try_run(options) {
@@ -99,6 +103,7 @@ fn lesson_fragment(typed: &str) -> anyhow::Result<String> {
     for chapter in course::CHAPTERS.iter() {
         lines.push(format!("\n{}", chapter.title));
         for lesson in &chapter.lessons {
+            // The width fits the longest name, `raft-stale-candidate`, and two spaces.
             lines.push(format!("  {:<22}{}", lesson.name, lesson.title));
         }
     }

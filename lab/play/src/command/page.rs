@@ -1,5 +1,5 @@
-//! Assembles the files of `page/` into one HTML document. It loads no other file, so it works
-//! without internet access.
+//! Assembles the playground's web page from the files of `page/`. The result is one HTML document
+//! that loads no other file, so it works without internet access.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
@@ -13,7 +13,8 @@ const DOCUMENT: &str = concat!(
     include_str!("../page/page.html"),
 );
 
-/// The scripts of the page. They form one element, and share its scope.
+/// The JavaScript of the page. The files form one element, so they use each other's definitions
+/// without imports. `game.js` comes last, because its last line starts the page.
 const SCRIPTS: &str = concat!(
     "<script>\n\"use strict\";\n",
     include_str!("../page/words.js"),
@@ -33,6 +34,8 @@ pub(super) fn served() -> String {
 /// Returns the page that needs no server, because a WebAssembly module answers its requests. The
 /// page contains the module, because a page at `file:` may not fetch one.
 pub(super) fn offline(module: &[u8]) -> String {
+    // HTML cannot hold binary data, so the module is stored as Base64, in a `script` element that
+    // the browser does not run because of its type. `offline.js` finds it by its ID.
     let module = BASE64_STANDARD.encode(module);
     // This script redirects `fetch` to the module, so it must run before the other scripts.
     let redirect = include_str!("../page/offline.js");

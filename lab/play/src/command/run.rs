@@ -1,5 +1,9 @@
-//! Runs the seed that the flags of `synod simulate` name, and encodes its [film](super::film),
-//! which is its last steps, as the JSON that the page gets from `/run`.
+//! Lets the user watch the end of a simulated run in the playground.
+//!
+//! `synod play` accepts the flags of `synod simulate`, such as `--protocol pbft --seed 7`. This
+//! module runs that simulation, and encodes its [film](super::film) as the JSON that the page gets
+//! from `/run`. A *film* is the last steps of a run. If the run violates a property, such as
+//! agreement, the film ends with that violation.
 
 use std::collections::VecDeque;
 
@@ -17,6 +21,8 @@ const STEPS_BYTES_MAX: usize = 16 << 20;
 pub(super) fn film_as_json(args: &RunArgs) -> anyhow::Result<Bytes> {
     let film = record_film(args)?;
     let steps = encode_latest_steps(&film.steps)?;
+    // The page says whether it shows the whole run. The beginning can be dropped in two places: by
+    // the film's own limits, and by the limit on bytes here.
     let is_truncated = film.is_truncated || steps.len() < film.steps.len();
     let about = json!({
         "protocol": film.protocol,
@@ -40,10 +46,11 @@ fn record_film(args: &RunArgs) -> anyhow::Result<Film> {
     };
     println!("Running seed {} of {name} ...", args.seed);
 
-    // A failed assertion is a finding, which the page shows. It needs no backtrace in the terminal.
+    // The simulator catches a panic, such as a protocol's failed assertion, and reports it as a
+    // violation, which the page shows. The empty hook keeps that panic out of the terminal.
     std::panic::set_hook(Box::new(|_| {}));
     let film = record(args.seed, &options, &WHYS);
-    // Taking the silent hook restores the default one.
+    // Taking the empty hook restores the default one, so that later panics are printed.
     drop(std::panic::take_hook());
     Ok(film?)
 }
@@ -55,6 +62,7 @@ fn encode_latest_steps(steps: &[Step]) -> serde_json::Result<Vec<String>> {
     let mut encoded = VecDeque::new();
     for step in steps.iter().rev() {
         let json = serde_json::to_string(step)?;
+        // An earlier, smaller step might still fit, but would leave a gap in the film.
         if json.len() > bytes_left {
             break;
         }
@@ -114,9 +122,9 @@ mod tests {
     #[test]
     fn a_film_shows_how_a_run_ends() {
         let (disagrees, _) = violating::<PbftFamily>(TWO_LIARS, "agreement");
-        // Here two of three replicas may lose their disks, which can leave the cluster without a
-        // quorum. That violation is found only when the time is over, after the last event. So this
-        // case tests the step that the film adds for such a violation.
+        // `--liars` also selects the replicas that may lose their disks. Two of three can leave the
+        // cluster without a quorum. That violation is found only when the time is over, after the
+        // last event. So this case tests the step that the film adds for such a violation.
         let (hangs, _) = violating::<RaftFamily>(
             "--nodes 3 --faults wipe,members --seconds 3 --liars 2",
             "termination",
@@ -128,7 +136,7 @@ mod tests {
             let film = filmed(flags);
             assert_eq!(film["about"]["property"].as_str(), property);
             let steps = film["steps"].as_array().expect("steps");
-            // A run may fail before it has that many steps.
+            // A run that passes fills the film, but a run may fail before it has `STEPS_MAX` steps.
             let fewest = if property.is_some() { 1 } else { STEPS_MAX };
             assert!((fewest..=STEPS_MAX).contains(&steps.len()), "{flags}: {}", steps.len());
             assert_eq!(steps.iter().position(is_violation), property.map(|_| steps.len() - 1));

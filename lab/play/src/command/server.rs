@@ -1,5 +1,9 @@
 //! The playground's HTTP server. It listens on loopback, and keeps no state between requests.
 //!
+//! On the playground's page, the user gives commands to a simulated cluster. That is a *game*, and
+//! its list of commands is its *script*. The server plays a script, and returns *frames*: the state
+//! of the cluster after each command.
+//!
 //! | request | response |
 //! |---|---|
 //! | `GET /` | the page |
@@ -9,7 +13,7 @@
 //! | `POST /play` | the frames of the script in the request |
 //!
 //! Loopback keeps other machines out, but any site that is open in the user's browser can send
-//! requests to it. [`check_source`] refuses those.
+//! requests to it. [`check_source`] keeps such a site from playing scripts and reading responses.
 
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -28,7 +32,8 @@ use tokio::sync::Semaphore;
 use super::page;
 use crate::{lessons, requests};
 
-/// The page may run its own code and talk to its own server, and nothing else.
+/// The page may run its own code and talk to its own server, and nothing else. It needs
+/// `unsafe-inline` because its JavaScript and styles are inside its HTML, and `data:` for its icon.
 const CONTENT_SECURITY_POLICY: &str = concat!(
     "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; ",
     "connect-src 'self'; img-src data:; frame-ancestors 'none'; base-uri 'none'; ",
@@ -172,8 +177,11 @@ fn check_source<T>(request: &Request<T>) -> Result<(), HttpError> {
     }
 
     // A site can also post to 127.0.0.1 directly, and keep the CPU busy with scripts. The browser
-    // then names that site as the origin, always in ASCII. Opening the page itself sends no origin,
-    // so a request without one is accepted.
+    // then names that site in the Origin header, always in ASCII, so `header_text` finds it.
+    //
+    // A request without an origin is accepted, because opening the page itself sends none. Another
+    // site can send such a GET too, but a GET plays no script, and the browser does not let that
+    // site read the response.
     if let Some(origin) = header_text(request, header::ORIGIN) {
         let is_own_page = origin.eq_ignore_ascii_case(&format!("http://{host}"));
         if !is_own_page {
@@ -196,7 +204,8 @@ async fn play(server: &Server, request: Request<Incoming>) -> Result<Content, Ht
         let message = format!("a game's script has at most {BODY_BYTES_MAX} bytes");
         return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
     };
-    // The script keeps running if the browser disconnects, so its thread must own the permit.
+    // If the browser disconnects, this future is dropped, but the script keeps running. So the
+    // script's thread must own the permit. The semaphore is never closed, so the result is `Ok`.
     let permit = server.game_permits.clone().acquire_owned().await;
     let task = tokio::task::spawn_blocking(move || {
         let _permit = permit;
