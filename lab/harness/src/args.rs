@@ -2,8 +2,13 @@
 //! output. A *subject* is what is tested: a program, a server, or the members of a cluster. As in
 //! Jepsen, the *nemesis* is the part of a test that injects faults.
 //!
+//! A *run* tests the subject once, with one seed. Its *schedule* is the list of its faults, which
+//! is drawn from the seed or given in `--schedule`. There, `kill@8+1:ack` kills a node at second 8
+//! for one second, and chooses the next node that acknowledges a write.
+//!
 //! The doc comments of the fields of [`Common`] are the text of `--help`. A flag is an `Option` if
-//! its default depends on the subject or on other flags.
+//! its default depends on the subject or on other flags. The parser `count::<N>` accepts the whole
+//! numbers from 1 to `N`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -114,9 +119,11 @@ impl Concurrency {
 /// One item of the list in `--nemesis`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Nemesis {
-    /// No fault. It overrides the default of a subject that injects faults without being asked.
+    /// No fault. A test of a cluster injects all faults by default, and `--nemesis none` turns them
+    /// off. Next to other items it changes nothing: `kill,none` is the same as `kill`.
     None,
-    /// Every kind in the subject's [`fault_kinds`](crate::subject::Subject::fault_kinds).
+    /// Every kind in the subject's [`fault_kinds`](crate::subject::Subject::fault_kinds). The list
+    /// differs between subjects, so it is filled in only after the flags are parsed.
     All,
     /// One kind, given by its name.
     Kind(FaultKind),
@@ -127,6 +134,8 @@ fn nemesis(word: &str) -> Result<Nemesis, String> {
         // An empty word, as in `--nemesis ""` or after a trailing comma, names no fault.
         "" | "none" => Ok(Nemesis::None),
         "all" => Ok(Nemesis::All),
+        // A server file can define faults of its own, and has not been read yet. So an unknown name
+        // is accepted here, and is refused before the first run if the file does not define it.
         name => name.parse().map(Nemesis::Kind),
     }
 }

@@ -5,11 +5,13 @@
 //!
 //! Each run gets a line in the terminal, and a directory below `--store`. That directory has the
 //! run's *page*, `run.html`. One run, the *reported* one, also gets a full report and decides the
-//! exit status.
+//! exit status. A run is *valid* if the subject behaved correctly, and *invalid* if it did not. It
+//! is *unknown* if it shows too little, or if the check of its results reached a limit.
 //!
 //! A seed fixes the faults and the random choices of the clients. It cannot fix the timers and
 //! threads of a real program, so a failure may not recur. Replay and shrinking therefore run a
-//! schedule several times and count. `shrink` chooses the smaller schedules to try.
+//! schedule several times and count the failures. The module `shrink` chooses the smaller schedules
+//! to try.
 
 use std::io::Write;
 use std::ops::ControlFlow;
@@ -28,8 +30,9 @@ use crate::store::Store;
 use crate::subject::{Subject, Trial};
 use crate::{junit, page, report, shrink};
 
-/// How often a replay runs its schedule. More runs would show a rare failure again, but each takes
-/// the whole time limit.
+/// How often the printed replay command runs its schedule, and how often a shrunk schedule is run
+/// to count its failures. More runs would show a rare failure again, but each takes the whole time
+/// limit.
 const REPLAYS: usize = 5;
 
 // The exit status for each verdict. Status 2 is taken: it means that the test could not run.
@@ -64,8 +67,9 @@ impl FinishedRun {
         format!("{report}\nReplay: {}", self.replay)
     }
 
-    /// Whether this run is reported instead of an `earlier` one. A campaign reports its first
-    /// invalid run, or else its first unknown one, or else its last.
+    /// Whether this run is reported instead of an `earlier` one. The worst verdict must decide the
+    /// exit status, so a campaign reports its first invalid run, or else its first unknown one, or
+    /// else its last.
     fn supersedes(&self, earlier: &FinishedRun) -> bool {
         match earlier.verdict.validity {
             Validity::Valid => true,
@@ -74,6 +78,8 @@ impl FinishedRun {
         }
     }
 
+    /// JUnit tells a *failure*, in which the subject is wrong, from an *error*, in which the test
+    /// has no result. An unknown verdict is an error.
     fn junit_case(&self, name: String) -> junit::Case {
         let message = self.verdict.headline();
         let problem = match self.verdict.validity {
@@ -125,7 +131,7 @@ struct Campaign<'a> {
     jobs: usize,
     /// The words of the user's command, from which the replay command is derived.
     command_line: Vec<String>,
-    /// The environment that a replay needs, as the start of a shell command.
+    /// The environment that a replay needs, as the start of a shell command: `NAME=value `.
     assignments: String,
 }
 
@@ -148,6 +154,7 @@ pub(crate) fn run(args: &Common, subject: &dyn Subject) -> anyhow::Result<u8> {
     campaign.write_junit(&[])?;
     let mut cases = Vec::new();
     let reported = campaign.run_seeds(&kinds, &mut cases);
+    // An error is returned only after the report is written, so that CI gets the finished runs too.
     if let Err(error) = &reported {
         cases.push(junit_case_of_error(error));
     }
@@ -199,8 +206,8 @@ fn check_faults(kinds: &[FaultKind], args: &Common, subject: &dyn Subject) -> an
         None => &[],
     };
     for &kind in kinds {
-        // The aims of these faults are not drawn yet. Every subject supports a random target, so
-        // this checks only the kind.
+        // A fault's *aim* is the rule that chooses its target. The aims of these faults are not
+        // drawn yet. Every subject supports a random target, so this checks only the kind.
         check_available(kind, &Aim::Random, subject)?;
     }
     for fault in scheduled {
@@ -228,11 +235,13 @@ fn check_faults(kinds: &[FaultKind], args: &Common, subject: &dyn Subject) -> an
 
 fn check_available(kind: FaultKind, aim: &Aim, subject: &dyn Subject) -> anyhow::Result<()> {
     let supported = subject.fault_kinds();
-    // The flags were parsed before the server file was read. So every word that is not a built-in
-    // kind became a `Command`, a fault that this file may define, even if it is only a misspelling.
+    // The server file of `--server` can define faults of its own, whose kind is `Command`. The
+    // flags were parsed before that file was read, so a misspelled name became a `Command` too.
     if matches!(kind, FaultKind::Command(_)) && !supported.contains(&kind) {
         bail!(FaultKind::unknown(kind.name(), supported));
     }
+    // `supported` has only the kinds of `--nemesis all`. Other built-in kinds may be available by
+    // name, so the subject decides on those.
     if let Some(reason) = subject.obstacle(kind, aim) {
         bail!(
             "the fault `{}` is not available in this test: {reason}; use {}",
@@ -281,7 +290,8 @@ impl Campaign<'_> {
         let first_seed = args.seed.unwrap_or_else(random_seed);
         // The three flags exclude each other, so their order here does not matter.
         let count = args.seeds.or(args.test_count).or(args.repeat).unwrap_or(1);
-        // `--test-count` runs its seeds one after another, unless `--jobs` says otherwise.
+        // `--test-count` runs its seeds one after another, unless `--jobs` says otherwise. The
+        // other flags run in parallel by default. A job needs a run, so `count` bounds the jobs.
         let jobs = if args.test_count.is_some() { args.jobs.unwrap_or(1) } else { self.jobs };
         let jobs = jobs.min(count);
         let trials = (0..count as u64).map(|number| self.trial(first_seed, number, kinds));
@@ -417,8 +427,10 @@ impl Campaign<'_> {
         };
         // Ctrl-C stops the nodes, which the verdict would blame on the subject.
         ensure!(!interrupted(), "interrupted");
-        // A run without any fault gets no such warning, because it does not claim to test faults.
-        if !outcome.faults.is_empty() && outcome.faults.iter().all(|fault| fault.effect.is_none()) {
+        // A fault can miss, as when it kills a node that is down already. The user must learn if
+        // all have missed. A run without faults does not claim to test any, and needs no warning.
+        let has_faults = !outcome.faults.is_empty();
+        if has_faults && outcome.faults.iter().all(|fault| fault.effect.is_none()) {
             let advice =
                 "no fault had any effect, so this run does not show that faults are tolerated";
             outcome.warnings.push(advice.to_owned());
@@ -458,6 +470,8 @@ impl Campaign<'_> {
         let faults = |trial: &Trial| counted(trial.schedule.0.len() as u64, "fault");
         self.say(&format!("\nShrinking {}", faults(&original.trial)));
         let mut best = original.clone();
+        // The shrinker proposes a batch of smaller trials at a time. It gets back the trial that
+        // still fails, from which it continues, or `None` if the whole batch has passed.
         shrink::shrink(original.trial.clone(), |candidates| {
             let Some(smallest) = self.find_failure(candidates, original.verdict.validity)? else {
                 return Ok(None);
@@ -530,6 +544,8 @@ impl Campaign<'_> {
             ControlFlow::Continue(())
         })?;
         self.say(&format!("The failure recurred in {recurred} of {REPLAYS} runs."));
+        // With `--json`, the repetitions get no objects of their own. The failure's object is
+        // printed instead, with the count added.
         let mut json = failure.json.clone();
         json["recurrence"] = serde_json::json!({"failed": recurred, "runs": REPLAYS});
         self.print_json(&json);

@@ -1,4 +1,4 @@
-//! Finds out what each fault has tested, after the run.
+//! Finds out what each fault of a run of `synod test` has tested, after the run.
 //!
 //! A valid run proves little if its faults missed. For example, a leader that is cut off can serve
 //! stale reads only if some client still asks it. So this module counts the requests that each node
@@ -10,7 +10,9 @@
 //! half of the fault.
 //!
 //! An *exchange* is a client's request with its result. A fault's *row* is the number of the node
-//! that it hit, or `None` if it did not hit exactly one.
+//! that it hit, or `None` if it did not hit exactly one. Its *effect* is `None` if it changed
+//! nothing, as when a partition held back no message. A `leader` fault cuts off the leader, and
+//! *moves* to the successor whenever another node takes over.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,9 +21,9 @@ use crate::events::{Answer, EventLog, Exchange};
 use crate::outcome::{InjectedFault, NodeRequests, counted};
 use crate::schedule::FaultKind;
 
-/// A running node that gets no request for this long was not tested. It is longer than the default
-/// timeout of a server's client, so a client that merely waits for its timeout does not cause a
-/// warning.
+/// A running node that gets no request for this long was not tested. This is longer than the
+/// default timeout of a request with `--server`, so a client that merely waits for its timeout does
+/// not cause a warning.
 const LONG_SILENCE: Duration = Duration::from_secs(4);
 
 /// In a fault of at least this duration, every running node should get a request. A shorter fault
@@ -50,6 +52,7 @@ pub(crate) fn assess(
     failover: Failover,
 ) {
     let mut exchanges: Vec<&Exchange> = events.exchanges.iter().collect();
+    // Exchanges are recorded when they end. Sorted by their start, those of one fault are a slice.
     exchanges.sort_by_key(|exchange| exchange.time.start);
     // The loop uses indexes, because the shortcomings of one fault depend on all others. The counts
     // come first, because the shortcomings use them.
@@ -64,7 +67,8 @@ pub(crate) fn assess(
 fn sent_during<'a>(fault: &InjectedFault, exchanges: &'a [&'a Exchange]) -> &'a [&'a Exchange] {
     let start = exchanges.partition_point(|exchange| exchange.time.start < fault.from);
     let end = exchanges.partition_point(|exchange| exchange.time.start < fault.to);
-    // If a fault is recorded as ending before its start, it has no requests.
+    // A fault's end is cut back to the end of the run, but its start is not. If that leaves the end
+    // before the start, the fault has no requests.
     &exchanges[start..end.max(start)]
 }
 
@@ -78,7 +82,8 @@ fn shortcomings(
     if fault.effect.is_none() {
         return vec![format!("it tested nothing; {}", remedy(fault))];
     }
-    // This fault strikes before the load, when no client sends requests.
+    // This fault is a power loss during a node's first start. No client sends requests yet, so the
+    // checks below would always complain.
     if fault.planned.kind == FaultKind::StartupPower {
         return Vec::new();
     }
@@ -139,6 +144,8 @@ fn overlaps(fault: &InjectedFault, from: Duration, to: Duration) -> bool {
     from < fault.to && fault.from < to
 }
 
+/// For each node, the reads and writes that it got during a fault, and whether it was down at some
+/// time during the fault. A request that is neither `ok` nor `refused` counts only as `sent`.
 fn count_requests(
     fault: &InjectedFault,
     during: &[&Exchange],
@@ -177,6 +184,7 @@ fn remedy(fault: &InjectedFault) -> &'static str {
         return "give it another time or target, or raise --nemesis-interval";
     }
     match fault.planned.kind {
+        // This is a fault that the user has defined as a shell command.
         FaultKind::Command(_) => "check its command and its log in node-logs/",
         FaultKind::Clock => "the server must read the wall clock through the C library",
         // A single node has no traffic with other nodes that the fault could affect.
@@ -195,8 +203,9 @@ fn unasked_node(
     all_faults: &[InjectedFault],
 ) -> Option<String> {
     let silences = longest_silences(fault, during);
-    // A node counts as unasked if it was silent for the whole fault, or for `LONG_SILENCE` of a
-    // longer fault. In a fault shorter than `BRIEF_FAULT`, no silence reaches the limit.
+    // A node counts as unasked if it got no request for the whole fault, or for `LONG_SILENCE` of a
+    // longer fault. So the limit is 2 s in a fault of 2 s, and 4 s in a fault of 10 s. In a fault
+    // of 0.5 s it is 1 s, which no silence can reach.
     let limit = duration(fault).clamp(BRIEF_FAULT, LONG_SILENCE);
     // A node that is down or paused cannot give a wrong answer, so nothing is lost by not asking.
     let was_running = |node: usize| !fault.nodes[node].down && !was_paused(node, fault, all_faults);
@@ -210,7 +219,8 @@ fn unasked_node(
     ))
 }
 
-/// For each node, the longest time within a fault in which it got no request.
+/// For each node, its longest *silence*: a time within the fault in which it got no request. The
+/// time before its first request counts too, as does the time after its last one.
 fn longest_silences(fault: &InjectedFault, during: &[&Exchange]) -> Vec<Duration> {
     let mut last_request = vec![fault.from; fault.nodes.len()];
     let mut longest = vec![Duration::ZERO; fault.nodes.len()];
@@ -278,10 +288,10 @@ fn missing_failover(
             "no other node than {name} acknowledged a write in its second half, so no failover was tested; {ADVICE_ON_FAILOVER}"
         ));
     }
-    // A write through another node is not always proof. A partition cuts only the links between
-    // nodes, and a server's client may send all its requests to the primary, whichever node it was
-    // started for. Its writes then count for its own node, although the cut-off primary has served
-    // them. This is suspected if the target has acknowledged writes too, and no request has failed.
+    // A write counts for the node that its client was started for, but the client may really send
+    // all requests to the leader. A partition cuts only the links between nodes, so the client of
+    // n2 can still reach a cut-off leader n1, and its writes then look like a failover to n2. The
+    // sign of this is that nobody noticed the fault: n1 acknowledged writes, and no request failed.
     let all_succeeded = during.iter().all(|exchange| exchange.answer == Answer::Ok);
     if target_acknowledged && all_succeeded {
         return Some(format!(
@@ -291,7 +301,8 @@ fn missing_failover(
     None
 }
 
-/// Whether a `leader` fault has moved to another node at its end, or from one at its start.
+/// Whether a `leader` fault has moved to another node at its end, or from one at its start. Both
+/// count, because the parts before and after a move belong to one fault, which caused a failover.
 fn has_moved(fault: &InjectedFault, all_faults: &[InjectedFault]) -> bool {
     all_faults.iter().any(|other| {
         let follows = other.from.abs_diff(fault.to) < LEADER_MOVE_GAP;

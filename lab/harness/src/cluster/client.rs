@@ -1,8 +1,10 @@
-//! A blocking gRPC client for the etcd API, with a timeout for each call.
+//! A blocking gRPC client for the etcd API, with a timeout for each call. `synod test --cluster`
+//! uses it to call the *members*, the servers of the cluster under test.
 //!
-//! It never retries. A write without a response may have been executed, and a second attempt could
-//! execute it twice while the history shows it once. Instead a [`Failure`] tells the caller whether
-//! the request may have reached the member.
+//! It never retries. The test records each call once in a *history*, from which it judges the
+//! cluster. A write without a response may have been executed, and a second attempt could execute
+//! it twice while the history shows it once. Instead a [`Failure`] tells the caller whether the
+//! request may have reached the member.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -16,7 +18,8 @@ use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-/// How long the connection for a stream may take to open.
+/// How long the connection for a stream may take to open. Unlike a call, a stream has no time limit
+/// that could serve for this: it lasts until the caller ends it.
 const STREAM_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why a call has not succeeded.
@@ -37,8 +40,9 @@ impl Failure {
         matches!(self, Failure::Error(message) if message.contains("lease not found"))
     }
 
-    /// The server's message without its gRPC code, if it says that the replication protocol cannot
-    /// support the call at all. Synod words that as "... does not give ...".
+    /// The server's message, if it says that the replication protocol cannot support the call at
+    /// all, so that trying again is useless. Synod words that as in "protocol paxos does not give
+    /// leases". The result is shown to the user, so the suffix " (gRPC code N)" is cut off.
     pub(super) fn unsupported(&self) -> Option<&str> {
         match self {
             Failure::Error(message) if message.contains("does not give") => {
@@ -70,7 +74,8 @@ impl From<CallError> for Failure {
 
 /// A client for one thread.
 pub(super) struct Client {
-    /// The connection of the last call, if that call has succeeded.
+    /// The connection of the last call, kept for the next call to the same member. It is `None`
+    /// after a failure, which may mean that the connection is broken.
     connection: Option<Connection>,
     /// The runtime has no threads of its own. It runs only during a call, on the caller's thread.
     runtime: Runtime,
@@ -89,8 +94,10 @@ impl Client {
         {
             return Ok(connection);
         }
+        let no_metadata = Vec::new();
         // A timer can be created only within the runtime, hence the `async` block.
-        let connecting = async { timeout(limit, Connection::connect(&[member], Vec::new())).await };
+        let connecting =
+            async { timeout(limit, Connection::connect(&[member], no_metadata)).await };
         match self.runtime.block_on(connecting) {
             Ok(Ok(connection)) => Ok(connection),
             // Whether connecting failed or timed out, the request has not been sent.
@@ -110,6 +117,7 @@ impl Client {
         let mut connection = self.connect(member, limit)?;
         let calling = async { timeout(limit, connection.call(method, request)).await };
         let Ok(result) = self.runtime.block_on(calling) else { return Err(Failure::NoResponse) };
+        // Both kinds of failure return before the connection is put back, and so drop it.
         let response = result?;
         self.connection = Some(connection);
         Ok(response)

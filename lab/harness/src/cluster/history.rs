@@ -1,12 +1,15 @@
-//! Records what the clients saw: `history.jsonl` for the checker, and the events and totals for the
-//! report.
+//! Records what the clients of `synod test --cluster` saw. The *history*, `history.jsonl`, is for
+//! the *checker*, which decides after the run whether a correct store could have given these
+//! replies. The *events* are for the run's *page*, a diagram with a row for each member, and the
+//! totals are for the report in the terminal.
 //!
 //! Each operation is one line of the file, written by the client's thread after the operation has
 //! ended. The lines need not be in order, because each has its start and its end.
 //!
-//! Every operation belongs to a *process*, which has at most one operation in progress. A client is
-//! normally one process. But an operation of unknown outcome never ends for the checker, so it gets
-//! a process of its own.
+//! The checker requires that every operation belongs to a *process*, which has at most one
+//! operation in progress. A client is normally one process. But a write that has timed out may take
+//! effect at any later time, so for the checker it never ends. It would overlap its client's next
+//! operation, and therefore gets a *single* process, which has no other operation.
 
 use std::io;
 use std::ops::Range;
@@ -21,8 +24,8 @@ use super::client::Failure;
 use crate::events::{Answer, EventLog, Exchange, Kind};
 use crate::outcome::Latencies;
 
-/// An operation that gets a process of its own has a process number above this one. Clients are
-/// numbered from 0, and `settings` allows only a few hundred, so the numbers cannot collide.
+/// Single processes have numbers above this one. Clients are numbered from 0, and `settings` allows
+/// only a few hundred, so the numbers cannot collide.
 const SINGLE_PROCESSES_ABOVE: usize = 1000;
 
 /// How an operation ended.
@@ -75,6 +78,8 @@ impl History {
     /// Creates the file. The page has a row for each of `nodes`, in this order.
     pub(super) fn create(path: &Path, nodes: &[String]) -> io::Result<History> {
         let mut file = HistoryFile::create(path)?;
+        // This tells the checker that the operations are requests to etcd's store. No write to the
+        // file returns an error: the file keeps the first error, and `finish` returns it.
         file.write_header(&json!({ "model": "etcd" }));
         let recorder = Recorder {
             file,
@@ -96,8 +101,9 @@ impl History {
         self.began.elapsed()
     }
 
-    /// Records an operation that was sent to `member`. Pass `None` as the client if the operation
-    /// overlaps another one of the same client: it then gets a process of its own.
+    /// Records an operation that was sent to the member with this number. `client` is the number of
+    /// the client's process. Pass `None` if the operation overlaps another one of the same client:
+    /// it then gets a single process.
     pub(super) fn record(
         &self,
         client: Option<usize>,
@@ -133,11 +139,15 @@ impl History {
         // transaction whose comparison has failed. This affects only the report, not the verdict.
         let is_write = request.get("range").is_none();
         let mut events = self.events.lock();
+        // The mark is drawn on the page, which drops marks if there are too many. The exchanges are
+        // all kept, because the report counts the requests that each member got during a fault.
         events.mark(Kind::Operation, Some(member), time.end, &text);
         events.exchanges.push(Exchange { node: member, is_write, answer, time });
     }
 
-    /// Records a watch stream: the request that created it, and all its responses.
+    /// Records a watch stream, on which a member reports changes of keys: the request that created
+    /// it, and all its responses. A stream is no operation, so it has no process and is not
+    /// counted.
     pub(super) fn record_stream(&self, watch: Value, responses: Vec<Value>) {
         self.recorder.lock().file.write(&json!({ "watch": watch, "responses": responses }));
     }

@@ -2,12 +2,13 @@
 //! to expire.
 //!
 //! A lease and its key must last for the lease's *time to live* (TTL) after the last renewal was
-//! sent, even across a change of the leader. A watcher sees the deletion of the key, and the
-//! checker compares its time with the renewals in the history. The lock workload uses [`Lease`]
-//! too.
+//! sent, even across a change of the leader. Clients record their operations in the *history*. A
+//! *watcher*, which is a client that receives all changes of the store, records when the key is
+//! deleted. After the run, the *checker* compares that time with the renewals.
 //!
-//! A *watcher* is a client that receives all changes of the store. A *round* of a lease client is
-//! the whole life of one lease.
+//! A `Session` is one client. Its `execute` sends a request and records it. Its `send` and `call`
+//! only send, so that this module can decide from the result what to record. A *round* of a lease
+//! client is the whole life of one lease. The lock workload uses [`Lease`] too.
 
 use std::time::Duration;
 
@@ -45,7 +46,8 @@ pub(super) struct Lease {
 
 impl Lease {
     /// Asks for a new lease; `None` if that fails. `ttl` is the time to live on loopback, in
-    /// seconds. The slow profile lengthens it.
+    /// seconds. With `--slow`, which imitates a distant network, it is lengthened like the
+    /// timeouts.
     pub(super) fn grant(session: &mut Session<'_>, ttl: i64) -> Option<Lease> {
         let ttl = ttl * i64::from(session.load.cluster.timeout_factor);
         // The client chooses the ID, so that the history has it even if the response is lost.
@@ -59,8 +61,9 @@ impl Lease {
         Some(Lease { id: request.id, ttl, grant })
     }
 
-    /// Whether any correct cluster still has the lease at this time, unless it was revoked. The
-    /// cluster cannot have started its timer before the request for the grant was sent.
+    /// Whether it is too early for a correct cluster to have expired the lease. The TTL is counted
+    /// from when the request for the grant was sent, because the cluster cannot have started its
+    /// timer before that.
     pub(super) fn cannot_have_expired_at(&self, time: Duration) -> bool {
         time < self.grant.start + Duration::from_secs(self.ttl.unsigned_abs())
     }
@@ -96,8 +99,9 @@ fn use_lease(session: &mut Session<'_>, lease: Lease) {
     let attach = pb::PutRequest { lease: lease.id, ..put(&key, lease.id) };
     if let Err(failure) = session.execute(&attach) {
         report_if_lost(session, &lease, &failure);
-        // The put is in the history even though it failed, and nothing but the expiry can delete
-        // its key. So the time to live can be checked.
+        // The put may have created the key despite its error. But the put is in the history, and
+        // the client now abandons the lease, so only the expiry can delete that key. The time to
+        // live can therefore be checked.
         lease.record_grant(session);
         return;
     }
@@ -120,7 +124,11 @@ fn use_lease(session: &mut Session<'_>, lease: Lease) {
     }
 }
 
-/// Renews the lease, and reads its key.
+/// Renews the lease, and reads its key to get a revision for the renewal.
+///
+/// A *revision* numbers the changes of the whole store, and the checker needs an up-to-date one in
+/// each reply. A renewal reports the revision of the member that answers, which may be stale, but a
+/// read is linearizable. So the recorded renewal spans both calls, and has the read's revision.
 fn renew(session: &mut Session<'_>, id: i64, key: &str) {
     let renewal: Call<pb::LeaseKeepAliveResponse> =
         session.call(Method::LeaseKeepAlive, &pb::LeaseKeepAliveRequest { id }, session.timeout());
@@ -129,12 +137,10 @@ fn renew(session: &mut Session<'_>, id: i64, key: &str) {
     // success promises nothing, so it is not recorded.
     let is_renewed = renewal.result.as_ref().is_ok_and(|response| response.ttl > 0);
     if is_renewed && let Ok(response) = &read.result {
-        // The checker needs a linearizable revision, but a renewal reports its member's own, which
-        // may be stale. That is why the key is read: the recorded renewal spans both calls, and has
-        // the read's revision. It then overlaps the read, but a process in the history has only one
-        // operation at a time. `None` gives the renewal a process of its own.
         let request = json!({ "keep_alive": { "id": id } });
         let reply = Completion::Ok(json!({ "revision": revision(&response.header) }));
+        // The recorded renewal overlaps the read, but in the history a client has only one
+        // operation at a time. `None` records the renewal as that of a separate client.
         session.load.history.record(None, renewal.member, renewal.start..read.end, request, reply);
     }
     // The read is an operation of its own, whatever became of the renewal. If the read failed, the
@@ -148,8 +154,8 @@ fn revoke(session: &mut Session<'_>, lease: Lease, key: &str) {
     let call = session.send(&request);
     if let Err(failure) = &call.result {
         report_if_lost(session, &lease, failure);
-        // The revocation may still take effect and delete the key. It is left out of the history,
-        // and the missing time to live stands in for it.
+        // The revocation may still take effect and delete the key. It is not recorded, so the
+        // checker must be allowed to explain that deletion as an expiry at any time.
         lease.record_grant_without_ttl(session);
         return;
     }

@@ -6,8 +6,13 @@
 //! expire without its holder noticing. So the holder's write reads all these keys in the same
 //! transaction: if an older key is still there, the lock was granted too early.
 //!
-//! The checker's model has no locks. In the history, Lock is the put of the contender's key, and
-//! Unlock is its deletion. A *round* of a client is one attempt to take the lock, with a new lease.
+//! Clients record their operations in a *history*, which a *checker* compares with a model of the
+//! store after the run. That model has no locks. So Lock is recorded as the put of the contender's
+//! key, and Unlock as its deletion. Each is recorded with its *revision*, the number of that change
+//! among all changes of the store.
+//!
+//! A `Session` is one client. Its `execute` sends a request and records it, and its `send` and
+//! `call` only send. A *round* of a client is one attempt to take the lock, with a new lease.
 
 use std::time::Duration;
 
@@ -22,8 +27,8 @@ use super::session::{Call, Session};
 
 /// The name of the lock, which is the directory of the contenders' keys.
 pub(super) const DIRECTORY: &str = "lock";
-/// The time to live of a contender's lease, in seconds: long enough to outlast a holder that never
-/// unlocks.
+/// The time to live of a contender's lease, in seconds. A holder that never unlocks has a lease of
+/// `SHORT_TTL`, and the leases of those who wait for it must last longer.
 const TTL: i64 = 2 * SHORT_TTL;
 /// The chance that a holder never unlocks, as if it had crashed. It is low, because the others then
 /// wait until its lease expires.
@@ -35,20 +40,23 @@ pub(super) fn run(session: &mut Session<'_>) {
         let acts_as_crashed = session.rng.chance(CRASH_CHANCE);
         // The others must wait for the expiry of a crashed holder's lease, so that one is shorter.
         let ttl = if acts_as_crashed { SHORT_TTL } else { TTL };
+        // A grant can fail during a fault. The next round asks for another lease.
         let Some(lease) = Lease::grant(session, ttl) else { continue };
         // This is the key that the Lock service creates for the lease.
         let key = format!("{DIRECTORY}/{:x}", lease.id);
 
         let has_held = lock_and_write(session, &lease, &key);
-        // The checker verifies that no lease expires early. For that, the history must have every
-        // request that may have deleted the key. It lacks an Unlock of uncertain effect, and the
-        // revocation below. In those cases the grant is recorded without its time to live, which
-        // lets the checker explain the deletion as an expiry at any time.
-        let is_fully_recorded = has_held && (acts_as_crashed || unlock(session, &lease, &key));
-        if is_fully_recorded {
+        // A client that acts as crashed does not unlock, and leaves its key to expire.
+        let has_ended_as_planned = has_held && (acts_as_crashed || unlock(session, &lease, &key));
+        if has_ended_as_planned {
+            // Only a recorded Unlock or the expiry can delete the key. So the checker can verify
+            // that the lease does not expire early.
             lease.record_grant(session);
         } else {
-            // A revocation frees the lock for the others sooner than the expiry would.
+            // The key may still exist and block the others, and a revocation deletes it sooner than
+            // the expiry would. Neither the revocation nor an Unlock of uncertain effect is in the
+            // history, so the checker would take their deletion for an early expiry. Without a time
+            // to live, it accepts an expiry at any time.
             let _ = session.send(&pb::LeaseRevokeRequest { id: lease.id });
             lease.record_grant_without_ttl(session);
         }
@@ -62,9 +70,9 @@ fn lock_and_write(session: &mut Session<'_>, lease: &Lease, key: &str) -> bool {
     // two times to live serves for every client.
     let timeout = Duration::from_secs(TTL.unsigned_abs()) * session.load.cluster.timeout_factor;
     let lock: Call<v3lockpb::LockResponse> = session.call(Method::Lock, &request, timeout);
-    // Lock is recorded as the put of the contender's key, and a successful put needs its revision.
-    // Lock does not return that, but the holder's write reads it. Without the revision, the put is
-    // recorded with an unknown outcome.
+    // Lock is recorded as the put of the contender's key, and a successful put needs the revision
+    // that created the key. Lock does not return that revision, but the holder's write reads it. If
+    // that write fails, the revision stays unknown, and so the put gets an unknown outcome.
     let completion = match &lock.result {
         Ok(_) => match write_as_holder(session, lease, key) {
             Some(created) => Completion::Ok(json!({ "revision": created })),
@@ -82,6 +90,7 @@ fn lock_and_write(session: &mut Session<'_>, lease: &Lease, key: &str) -> bool {
 /// Writes under the lock, and checks that this client is its only holder. Returns the revision that
 /// created the holder's key; `None` if the write has failed or the key was gone.
 fn write_as_holder(session: &mut Session<'_>, lease: &Lease, key: &str) -> Option<i64> {
+    // The key `holder` stands for the data that the lock protects. The read lists all contenders.
     let steps = [RequestPut(put("holder", lease.id)), RequestRange(list(DIRECTORY))];
     // The condition keeps a client whose lease has expired from writing. If it fails, the
     // transaction reads nothing, so the client's own key is not found below.

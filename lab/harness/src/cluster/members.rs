@@ -1,9 +1,10 @@
-//! The members of the cluster under test. `synod_rig` runs their processes and their network; this
-//! module decides when a member starts, whether its exit is a crash, and reads its log.
+//! The members of the cluster under test. The *rig*, `synod_rig`, runs their processes and their
+//! network. This module decides when a member starts and whether its exit is a crash, and it reads
+//! the member's log.
 //!
 //! A member is identified by its *number*. When a member is replaced, its successor takes over the
-//! number and the row on the run's page, but gets a new name: n1, then n1-1, then n1-2. During such
-//! a change a member may exit without a bug, so each member has a [`Stage`].
+//! number, and with it the row in the run's diagram, but gets a new name: n1, then n1-1, then n1-2.
+//! During such a change a member may exit without a bug, so each member has a [`Stage`].
 //!
 //! The first members are *voters*. Any others are *read replicas*: learners, or members without a
 //! vote, that serve clients.
@@ -24,7 +25,8 @@ use crate::events::excerpt;
 const NAME_PREFIX: &str = "n";
 /// The flag that makes a learner a read replica.
 const READ_REPLICA_FLAG: &str = "--read-replica";
-/// The pause before a new member that could not join is started again.
+/// The pause before a new member that could not join is started again. During a partition every
+/// attempt may fail, and without a pause the member would be restarted in a tight loop.
 const JOIN_RETRY: Duration = Duration::from_millis(300);
 /// How many of the last lines of a log a verdict quotes.
 const QUOTED_LINES: usize = 4;
@@ -37,19 +39,21 @@ pub(super) struct Cluster {
     /// The processes and their network, for faults. Do not start a member through it:
     /// [`Cluster::restart`] knows whether the member may start.
     pub(super) rig: synod_rig::Cluster,
+    /// The state of each member, by its number.
     states: Mutex<Vec<MemberState>>,
     /// The number of voters. The members after them are read replicas.
     voters: usize,
-    /// The factor by which timeouts and leases are longer than on loopback.
+    /// The factor by which the test lengthens its timeouts and leases. It is 1 without `--slow`.
     pub(super) timeout_factor: u32,
 }
 
 #[derive(Default)]
 struct MemberState {
     stage: Stage,
-    /// How many members had this number before.
+    /// How many members had this number before. It becomes the suffix of the name.
     predecessors: usize,
-    /// Its log, from the first line that [`Cluster::new_log_lines`] has not returned.
+    /// Its log, from the first line that [`Cluster::new_log_lines`] has not returned. It is `None`
+    /// until the member's first start creates the file.
     unread_log: Option<BufReader<File>>,
     /// When [`Cluster::supervise`] is to start it. Only a joining member that is down has a time.
     start_at: Option<Instant>,
@@ -66,7 +70,8 @@ pub(super) enum Stage {
     Leaving,
     /// It is new, and the cluster does not know it yet, so it must not start.
     Unannounced,
-    /// It was added. It exits if it cannot reach a member that knows of that, and is started again.
+    /// It was added to the member list, but has not served a read yet. It exits if it cannot reach
+    /// a member that knows of the addition. That is normal during faults, so it is started again.
     Joining,
 }
 
@@ -79,7 +84,8 @@ pub(super) struct Crash {
     log: String,
 }
 
-/// The name of the first member with this number. Schedules and the page use it for successors too.
+/// The name of the first member with this number. A schedule of faults is fixed before the run, so
+/// it uses this name for successors too, as does the run's diagram.
 pub(super) fn node_name(number: usize) -> String {
     format!("{NAME_PREFIX}{number}")
 }
@@ -146,8 +152,8 @@ impl Cluster {
     }
 
     fn start_member(&self, number: usize, state: &mut MemberState) -> Result<()> {
-        // A kill may end after its victim was replaced. Its restart must not start the successor
-        // before the cluster knows it.
+        // A `kill` fault restarts its victim by number, and the victim may have been replaced
+        // meanwhile. That restart must not start the successor before the cluster knows it.
         if state.stage == Stage::Unannounced {
             return Ok(());
         }
@@ -167,6 +173,7 @@ impl Cluster {
     /// If one has exited by itself, or cannot be started.
     pub(super) fn supervise(&self) -> Result<()> {
         for (number, state) in self.states.lock().iter_mut().enumerate() {
+            // This reports only a member that has exited by itself, not one that a fault killed.
             if let Some(status) = self.rig.member(number).take_exit() {
                 match state.stage {
                     Stage::Established => {
@@ -196,6 +203,8 @@ impl Cluster {
     pub(super) fn set_stage(&self, number: usize, stage: Stage) {
         let state = &mut self.states.lock()[number];
         state.stage = stage;
+        // Only a joining member is started by the supervision, so any other stage cancels a start
+        // that is pending.
         let must_start = stage == Stage::Joining && !self.rig.member(number).is_running();
         state.start_at = if must_start { Some(Instant::now()) } else { None };
     }
@@ -214,7 +223,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// The lines that a member has logged since the last call, up to [`LOG_READ_BYTES`].
+    /// The lines that a member has logged since the last call, up to [`LOG_READ_BYTES`]. They are
+    /// only displayed. So it does no harm that a read error ends them early, or that a line is
+    /// returned in two parts if it crosses the limit or is still being written.
     pub(super) fn new_log_lines(&self, number: usize) -> Vec<String> {
         let mut states = self.states.lock();
         // A member that has never started has no log yet.

@@ -5,6 +5,10 @@
 //! Other faults continue meanwhile, so any call can fail or time out, and may still take effect.
 //! So no step trusts a response. It reads the member list, and repeats its request until the list
 //! shows the result.
+//!
+//! The test *supervises* the members on another thread, and takes an exit for a crash. But a
+//! removed member exits, and so does a new one that cannot reach its peers. So each step sets the
+//! member's `Stage`, which tells the supervision what to expect and when to start the new member.
 
 use std::time::Duration;
 
@@ -20,9 +24,11 @@ use super::requests::get;
 /// The timeout for reading the member list or a key. It is short, so that a member that is cut off
 /// does not hold up the change.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
-/// Longer than the servers' own timeout, so that a slow change is not requested twice.
+/// The timeout for a request that changes the members. It is longer than the servers' own timeout,
+/// so that a slow change is not requested twice.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// A member that is down refuses at once, and without a pause the step would spin.
+/// The pause between two attempts at a step. A member that is down refuses at once, and without a
+/// pause the step would spin.
 const PAUSE_BETWEEN_ATTEMPTS: Duration = Duration::from_millis(50);
 
 /// The role in which a new member is added.
@@ -57,7 +63,8 @@ enum Progress {
 /// the cluster meanwhile, because that starts the new member.
 pub(super) struct MembershipChange<'a> {
     pub(super) cluster: &'a Cluster,
-    /// The number of the new member, and of the member that it replaces.
+    /// The number of the new member. A successor takes over the number of the member that it
+    /// replaces, so until the removal is done this is the old member.
     pub(super) number: usize,
     pub(super) join_as: JoinAs,
     /// The current step with its last error, for the report if it never completes.
@@ -73,6 +80,7 @@ impl MembershipChange<'_> {
     /// If it is cancelled, or there are no ports for the new member.
     pub(super) fn replace(&self) -> Result<()> {
         let client = &mut Client::new()?;
+        // The stage comes before the request, because the member may exit before any response.
         self.cluster.set_stage(self.number, Stage::Leaving);
         self.request_until_listed(client, "removing", Method::MemberRemove, |listed| {
             // The removal is done once the list no longer has the member.
@@ -96,6 +104,7 @@ impl MembershipChange<'_> {
             Some(_) => None,
             None => Some(add.clone()),
         })?;
+        // The cluster now knows the new member, so the supervision may start it.
         cluster.set_stage(number, Stage::Joining);
 
         // The cluster refuses a promotion until the learner has caught up, so the request is
@@ -108,16 +117,15 @@ impl MembershipChange<'_> {
             })?;
         }
 
-        // Being listed does not show that the member has joined, but serving a read does; the key
-        // does not matter. Until then the member may still exit. From the stage `Established` on,
-        // an exit counts as a crash. This step asks the new member itself, so it ignores the other
-        // member that `repeat` offers.
-        self.repeat("reading from", |_| {
+        // A listed member may still be failing to join, and exit. It has joined once it serves a
+        // read of any key, so this step asks the new member itself.
+        self.repeat("reading from", |_other_member| {
             let timeout = READ_TIMEOUT * cluster.timeout_factor;
             let endpoint = cluster.endpoint(number);
             client.call::<pb::RangeResponse>(endpoint, Method::Range, &get("ready"), timeout)?;
             Ok(Progress::Done)
         })?;
+        // From now on, an exit of the member counts as a crash.
         cluster.set_stage(number, Stage::Established);
         Ok(())
     }
@@ -157,6 +165,7 @@ impl MembershipChange<'_> {
         let step = format!("{step} {}", self.cluster.name(self.number));
         self.status.lock().clone_from(&step);
         let others = (0..self.cluster.size()).filter(|other| *other != self.number);
+        // There is always another member, so this loop ends only by success or cancellation.
         for other in others.cycle() {
             anyhow::ensure!(!(self.is_cancelled)(), "the run has ended");
             match attempt(other) {

@@ -5,6 +5,11 @@
 //! which must be linearizable, and after the faults the cluster must recover. Start reading at
 //! `run`; docs/test-cluster.md describes the test for users.
 //!
+//! This file has the flags, and makes the cluster a `Subject`: a system that `synod test` can run
+//! with one seed after another. The subject says which faults it supports, and draws each run's
+//! *schedule*, the list of its faults. Its members are *voters*, and optionally *read replicas*,
+//! which serve clients but have no vote.
+//!
 //! | module | contents |
 //! |---|---|
 //! | `settings` | the flags, checked and with their defaults |
@@ -80,16 +85,20 @@ impl Subject for ClusterTest {
 
     fn fault_kinds(&self) -> &[FaultKind] {
         // `Members` is the fault that replaces a member. PBFT, the only protocol that needs keys,
-        // cannot do that, because the keys fix its members. A replacement also needs three voters:
-        // with fewer, the voters that remain after a removal are no majority of the old ones.
-        let has_fixed_members = self.program.needs_keys || self.voters < 3;
-        if has_fixed_members {
+        // cannot do that, because the keys fix its members.
+        let is_pbft = self.program.needs_keys;
+        // The voters that remain after a removal must be a majority of the old ones. Two of three
+        // are a majority, but one of two is not.
+        let has_too_few_voters = self.voters < 3;
+        if is_pbft || has_too_few_voters {
             &[FaultKind::Partition, FaultKind::Kill, FaultKind::Pause]
         } else {
             &[FaultKind::Partition, FaultKind::Kill, FaultKind::Pause, FaultKind::Members]
         }
     }
 
+    /// Why this fault cannot be injected; `None` if it can. `--server` and `--bin` are the other
+    /// subjects of `synod test`, which support more faults.
     fn obstacle(&self, kind: FaultKind, aim: &Aim) -> Option<String> {
         // An aim is the rule by which a fault chooses its target. These two aims follow the
         // messages between nodes, which this test does not look at.
@@ -117,14 +126,15 @@ impl Subject for ClusterTest {
         interval: Option<Duration>,
         time_limit: Duration,
     ) -> Schedule {
-        // With at most a fifth of the time limit, even a short run has time for a fault and for the
-        // recovery from it.
+        // The interval is the average duration of a fault, and of the pause after it. With at most
+        // a fifth of the time limit, even a short run has time for a fault and for the recovery.
+        // `--slow` lengthens elections, so its factor lengthens the faults too.
         let default_interval = (time_limit / 5).min(DEFAULT_FAULT_DURATION * self.timeout_factor());
         let interval = interval.unwrap_or(default_interval);
         // `Schedule::draw` makes each kind active half of the time. With several such kinds a
         // cluster rarely has a quorum, and clients learn nothing. So the faults are then drawn with
-        // twice the interval, and their durations are halved: they last as long as usual, but start
-        // half as often.
+        // twice the interval, and their durations are halved. With an interval of 2 s, a fault
+        // still lasts 2 s on average, but the pause after it is 6 s instead of 2 s.
         let spacing: u32 = if kinds.len() > 1 { 2 } else { 1 };
         let mut schedule = Schedule::draw(seed, kinds, interval * spacing, time_limit);
         for fault in &mut schedule.0 {

@@ -6,7 +6,9 @@
 //! fault reports its *effect* in words, such as "killed 1 member", or `None` if it changed nothing.
 //!
 //! A fault's *aim* is the rule that chooses its target. The *rig* runs the members' processes, and
-//! relays the traffic between them.
+//! relays the traffic between them. The *load* is the state that clients and faults share. It has
+//! the run's clock, and its `sleep` returns early at the time limit or when the run is stopped. So
+//! no kill, pause or partition outlasts the time limit.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -38,9 +40,10 @@ pub(super) struct Nemesis<'a> {
     changing: Mutex<()>,
     /// The step of the membership change in progress, or empty.
     pub(super) change_status: Mutex<String>,
-    /// The faults that have ended.
+    /// The faults that have ended, for the report.
     pub(super) injected: Mutex<Vec<InjectedFault>>,
-    /// The member, the start and the end of each period in which a killed member was down.
+    /// The member, the start and the end of each period in which a killed member was down. The
+    /// run's diagram shows these periods.
     pub(super) downtimes: Mutex<Vec<(usize, Duration, Duration)>>,
 }
 
@@ -74,6 +77,7 @@ impl<'a> Nemesis<'a> {
             format!("{}{reason}", cluster.name(member))
         };
 
+        // The fault starts only now, because choosing the target may have taken a while.
         let from = history.now();
         let errors_before = history.errors();
         let effect = match fault.kind {
@@ -88,12 +92,14 @@ impl<'a> Nemesis<'a> {
         let failed = counted(history.errors() - errors_before, "request");
         self.injected.lock().push(InjectedFault {
             title: fault.title(),
+            // The run's diagram has a row for each member, and `None` means no single row.
             row: if hits_all { None } else { Some(member) },
             target,
             from,
             to: history.now(),
             effect: effect.map(|effect| format!("{effect}; {failed} failed meanwhile")),
             planned: fault.clone(),
+            // These two say what the fault has tested, and are filled in after the run.
             nodes: Vec::new(),
             shortcomings: Vec::new(),
         });
@@ -107,14 +113,17 @@ impl<'a> Nemesis<'a> {
         // Draw even if it is not needed, so that the fault's later draws do not depend on timing.
         let random = rng.below(cluster.size() as u64) as usize;
         let (aimed, reason) = match &fault.aim {
-            // In other tests the busiest node stands in for the leader. Members can simply be
-            // asked.
+            // `Busiest` means the leader. Tests of unknown servers must guess the leader from the
+            // traffic, hence the name, but these members report who it is.
             Aim::Busiest => (cluster.rig.leader(), " (the leader)"),
             Aim::Ack => {
-                // The wait ends when the fault would have ended according to the schedule.
+                // Right after an acknowledgement, a buggy member may not have replicated or synced
+                // the write yet. If no write succeeds, the wait ends when the fault would have
+                // ended according to the schedule.
                 let member = self.load.next_acknowledgement(fault.at + fault.duration);
                 (member, " (right after it acknowledged a write)")
             }
+            // A schedule uses the original names, so `n1` also hits the successor `n1-1`.
             Aim::Node(name) => ((0..cluster.size()).find(|member| node_name(*member) == *name), ""),
             Aim::Random | Aim::All => (None, ""),
             Aim::NewLeader | Aim::MidWrite => unreachable!("these aims are refused before the run"),
@@ -187,7 +196,8 @@ impl<'a> Nemesis<'a> {
         let flaps = fault.shape == Some(Shape::Flapping);
         let stalls_before = cluster.rig.stalls();
         let end = history.now() + fault.duration;
-        // Unless the partition flaps, its first phase lasts until its end.
+        // Each pass of the loop is one phase, in which the links are either cut or healed. A
+        // partition that does not flap has only one phase, which lasts until its end.
         let mut is_cut = true;
         while let Some(left) = end.checked_sub(history.now())
             && !self.load.faults_are_over()

@@ -1,12 +1,17 @@
-//! The program that the members run, Synod or etcd, and the flags that the user may pass to it.
+//! The program that the members of `synod test --cluster` run, Synod or etcd, and the flags that
+//! the user may pass to it after `--`.
+//!
+//! The test does not parse those flags fully. It refuses the ones that would break the test, and
+//! looks for Synod's `--protocol`, because the replication protocol decides what can be tested.
 
 use std::path::Path;
 
 use anyhow::{Result, bail};
 use synod_rig::Program;
 
-/// The flags that the user must not pass. The test sets most of them itself. The others would give
-/// two members the same files, or let their traffic bypass the relays that inject partitions.
+/// The flags that the user must not pass. The user's flags are the same for all members, and
+/// override those of the test. So these would give two members the same name, files or ports, or
+/// let their traffic bypass the relays that inject partitions.
 const RESERVED_FLAGS: [&str; 11] = [
     "name",
     "config-file",
@@ -39,27 +44,29 @@ pub(super) fn identify(path: &Path, flags: &[String]) -> Result<Program> {
         )
     };
     if !program.is_synod() {
-        // Otherwise etcd adds a member only after five seconds without any fault.
+        // With this check, etcd adds a member only after five seconds without any fault. The test
+        // replaces members while other faults continue.
         program = program.with_flags(["--strict-reconfig-check=false"]);
     }
-    // PBFT's members sign their messages, so the rig must create keys for them.
+    // The members of the protocol PBFT sign their messages, so keys must be created for them.
     program.needs_keys = joined(flags).contains("-protocol=pbft");
     // The user's flags come last, so that they override the one for etcd above.
     Ok(program.with_flags(flags))
 }
 
 /// Whether the protocol that these flags choose has *learners*, which are members without a vote.
-/// The default protocol has them.
+/// Read replicas are learners, so they need such a protocol. The default protocol has learners.
 pub(super) fn has_learners(flags: &[String]) -> bool {
     let flags = joined(flags);
     // If the flag is repeated, the last one counts.
     let Some((_, chosen)) = flags.rsplit_once("-protocol=") else { return true };
-    // `chosen` also has all later flags, so only its start is compared.
+    // `chosen` also has all later flags, as in `raft=--snapshot-count=10`, so only its start is
+    // compared.
     ["raft", "multipaxos", "primary-backup"].iter().any(|name| chosen.starts_with(name))
 }
 
 /// Joins all words with `=`, so that one search finds both `--protocol=pbft` and `--protocol pbft`.
-/// The searches have only one hyphen, so they find `-protocol` too.
+/// The callers search for `-protocol=` with one hyphen, which also finds the spelling `-protocol`.
 fn joined(flags: &[String]) -> String {
     flags.join("=")
 }

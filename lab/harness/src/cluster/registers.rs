@@ -1,5 +1,6 @@
-//! The register workload: reads, writes and transactions on a few keys that all clients share. The
-//! checker requires these operations to be linearizable.
+//! The register workload: reads, writes and transactions on a few keys that all clients share.
+//! `Session::execute` sends each request to a member of the cluster, and records it in the run's
+//! *history*. After the run, the *checker* requires that history to be linearizable.
 //!
 //! A *revision* numbers the changes of the whole store. A key's *mod revision* is the revision of
 //! its last write, or 0 if the key does not exist. Each client remembers the last one that it saw,
@@ -25,7 +26,8 @@ fn key(number: usize) -> String {
 
 /// Runs one client until it has no more rounds.
 pub(super) fn run(session: &mut Session<'_>) {
-    // Every third client is a reader, and the readers are spread over the members in turn.
+    // `process` is the client's number. Clients 2, 5, 8 and so on only read, from members 0, 1, 2
+    // and so on. By default there are three clients for each member, so each member has a reader.
     let is_reader = session.process % 3 == 2;
     if is_reader {
         let member = session.process / 3 % session.load.cluster.size();
@@ -65,6 +67,7 @@ fn read_from_one_member(session: &mut Session<'_>, member: usize) {
 /// operation on the key.
 fn operate(session: &mut Session<'_>, number: usize, known_revision: i64) -> Result<i64, Failure> {
     let name = key(number);
+    // No value is written by two operations, so a read shows which write it saw.
     let value = session.load.unique_number();
     let if_unchanged = Some(modified_at(&name, known_revision));
     // After a failed comparison the client learns the current revision, so its next can succeed.
@@ -76,10 +79,12 @@ fn operate(session: &mut Session<'_>, number: usize, known_revision: i64) -> Res
             let response = session.execute(&get(&name))?;
             Ok(mod_revision(response.kvs.first()))
         }
+        // All keys at once: this read would see it if a write of two keys were not atomic.
         8 => {
             let response = session.execute(&list(DIRECTORY))?;
             Ok(mod_revision(response.kvs.iter().find(|pair| pair.key == name)))
         }
+        // A put's response has the store's new revision, which is the key's new mod revision.
         9..13 => {
             let response = session.execute(&put(&name, value))?;
             Ok(revision(&response.header))
@@ -90,6 +95,7 @@ fn operate(session: &mut Session<'_>, number: usize, known_revision: i64) -> Res
             let writes = [RequestPut(put(&name, value)), RequestPut(put(&neighbor, value))];
             transact(session, &txn(None, writes, None))
         }
+        // A compare-and-set.
         15..18 => transact(session, &txn(if_unchanged, [RequestPut(put(&name, value))], else_read)),
         // Every deletion has a condition. A timed-out deletion without one could take effect at any
         // later time, and the checker would have to consider that for the rest of the run. With the
@@ -98,9 +104,11 @@ fn operate(session: &mut Session<'_>, number: usize, known_revision: i64) -> Res
     }
 }
 
-/// Executes a transaction that changes a key or else reads it. Returns the revision of the change,
-/// or the mod revision that was read. A deleted key has the mod revision 0, not that of the change,
-/// so after a deletion the client's next comparison fails and reads the right revision.
+/// Executes a transaction that changes a key, or reads it if the condition does not hold. Returns
+/// the revision of the change, or the mod revision that was read.
+///
+/// After a deletion the result is wrong, because a deleted key has the mod revision 0. That is
+/// harmless: the client's next comparison fails, and its read finds the right revision.
 fn transact(session: &mut Session<'_>, transaction: &TxnRequest) -> Result<i64, Failure> {
     let response = session.execute(transaction)?;
     if response.succeeded {

@@ -1,5 +1,9 @@
 //! Builds the etcd requests that the workloads send, and describes requests and responses as JSON
-//! for the history (docs/reference/history-format.md).
+//! for the *history*, the record of all operations of a run (docs/reference/history-format.md).
+//! After the run, the *checker* compares the history with a model of a correct store.
+//!
+//! The descriptions cover only what the functions here can build. A field of a request that no
+//! workload sets, such as the limit of a read, would not reach the history.
 //!
 //! A *revision* numbers the changes of the whole store. Each response reports the store's revision,
 //! and each key-value *pair* has the revisions of its creation and of its last write. The history
@@ -12,7 +16,8 @@ use synod_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion
 use synod_api::etcdserverpb::{request_op, response_op};
 use synod_api::{Method, etcdserverpb as pb, mvccpb};
 
-/// A request that the checker's model of the store knows.
+/// A request that the checker's model of the store knows, and that can therefore be recorded as it
+/// is. Other calls, such as Lock, are recorded by their workloads as requests with the same effect.
 pub(super) trait Request: Message {
     const METHOD: Method;
     type Response: Message + Default;
@@ -95,6 +100,8 @@ pub(super) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
+/// A pair as the history has it. `version` counts the writes since the key was created, and `lease`
+/// is the ID of the lease whose end deletes the key, or 0 if there is none.
 pub(super) fn describe_pair(pair: &mvccpb::KeyValue) -> Value {
     json!({
         "key": text(&pair.key),
@@ -211,6 +218,7 @@ fn describe_condition(condition: &pb::Compare) -> Value {
     let Some(TargetUnion::ModRevision(revision)) = condition.target_union else {
         unreachable!("clients compare only the revision of the last write")
     };
+    // `exists` asks for a greater revision, and `modified_at` for an equal one.
     let relation = if condition.result() == CompareResult::Greater { ">" } else { "=" };
     json!({ "key": text(&condition.key), "target": "mod", "result": relation, "to": revision })
 }
@@ -224,7 +232,9 @@ fn describe_step(step: &pb::RequestOp) -> Value {
     }
 }
 
-/// Describes the response to one step of a transaction. Only the whole transaction has a revision.
+/// Describes the response to one step of a transaction. Unlike `describe_step`, this cannot reuse
+/// the descriptions of single requests: those have a revision, and in a transaction only the whole
+/// response has one.
 fn describe_step_response(step: &pb::ResponseOp) -> Value {
     match &step.response {
         Some(response_op::Response::ResponseRange(range)) => {

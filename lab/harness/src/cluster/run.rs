@@ -5,14 +5,15 @@
 //! 3. All faults end, and the cluster must *recover*: every member serves, every client succeeds
 //!    again, all leases expire, and every watcher catches up. A step of the recovery that does not
 //!    succeed in time is a *stall*.
-//! 4. The members are killed, and the checker judges the history.
+//! 4. The members are killed, and the *checker* judges whether the clients' results are correct.
 //!
 //! Whenever the main thread waits, it *supervises* the members: it notices crashes, starts members
 //! that are joining, and copies their logs to the run's page, `run.html`.
 //!
 //! A client, or *session*, works in *rounds*: one operation on a register, or the whole life of a
 //! lease or a lock. A *watcher* is a client that follows all changes through watch streams. The
-//! *nemesis* injects the faults, and the *history* records the clients' operations.
+//! *nemesis* injects the faults, and the *history* records the clients' operations. The *load* is
+//! the state that all these threads share. A *revision* numbers the changes of the whole store.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
@@ -61,23 +62,29 @@ struct Stall {
     problem: String,
 }
 
+/// The time for the start, and for each step of the recovery. The factor is 1 without `--slow`.
 fn recovery_limit(cluster: &Cluster) -> Duration {
     RECOVERY_MAX * cluster.timeout_factor
 }
 
-/// Executes a trial.
+/// Executes a *trial*, which is the seed, the faults and the time limit of one run. A failure of
+/// the cluster is a verdict in the outcome. An error means that the test itself could not run.
 pub(super) fn run(test: &ClusterTest, trial: &Trial) -> Result<Outcome> {
     let cluster = Cluster::start(test, &trial.directory)?;
     let mut client = Client::new()?;
     wait_until_serving(&cluster, &mut client)?;
     let mut warnings = Vec::new();
     let workloads = choose_workloads(test, &cluster, client, &mut warnings)?;
+    // Only the voters have started. The other members are read replicas, which have no vote and can
+    // only join a running cluster.
     for _ in test.voters..test.members {
         add_read_replica(&cluster).context("cannot add a read replica")?;
     }
 
     let path = trial.directory.join("history.jsonl");
     let cannot_write = || format!("cannot write {}", path.display());
+    // The history starts the run's clock, so the start of the members does not use up the time
+    // limit.
     let history = History::create(&path, &test.nodes()).with_context(cannot_write)?;
     let load = Load::new(&cluster, history, trial.time_limit);
     let nemesis = Nemesis::new(&load, trial.seed);
@@ -93,6 +100,7 @@ pub(super) fn run(test: &ClusterTest, trial: &Trial) -> Result<Outcome> {
     for (member, from, to) in downtimes {
         events.down(member, from, to);
     }
+    // This adds to each fault what it has failed to test, such as a change of the leader.
     coverage::assess(&mut faults, &events, test.members, Failover::Possible);
 
     let violation = load.violation.into_inner();
@@ -109,7 +117,8 @@ enum Breakdown {
 }
 
 /// Runs the clients, the faults and the recovery. When it returns, all their threads have ended and
-/// the members are killed.
+/// the members are killed. The result is `None` if no member has crashed and the cluster has
+/// recovered.
 fn run_load<'a>(
     test: &'a ClusterTest,
     trial: &'a Trial,
@@ -117,8 +126,8 @@ fn run_load<'a>(
     nemesis: &'a Nemesis<'a>,
     workloads: &'a [Workload],
 ) -> Result<Option<Breakdown>> {
-    // One watcher is always needed: its events show the end of leases, and which timed-out writes
-    // took effect.
+    // The watch workload has as many watchers as members. Without that workload, one watcher is
+    // still needed: its events show the end of leases, and which timed-out writes took effect.
     let watchers = if workloads.contains(&Workload::Watch) { test.members } else { 1 };
     // An empty store is at revision 1.
     let watcher_revisions: Vec<AtomicI64> = (0..watchers).map(|_| AtomicI64::new(1)).collect();
@@ -140,10 +149,13 @@ fn run_load<'a>(
 }
 
 /// Turns a crash or a stall into a verdict. The error's first line becomes the sentence, and the
-/// quoted log after it the evidence.
+/// quoted log after it, if there is one, the evidence. `class` names the kind of failure, by which
+/// `--shrink` recognizes the same failure in another run.
 fn error_verdict(class: &'static str, error: &anyhow::Error, at: Duration) -> TrialVerdict {
     let message = error.to_string();
     let (first_line, log) = message.split_once('\n').unwrap_or((&message, ""));
+    // The message of a crash introduces the log with these words, but the sentence must stand
+    // alone.
     let sentence = first_line.trim_end_matches("; its log ends:");
     let verdict = TrialVerdict::new(Validity::Invalid(class), sentence);
     TrialVerdict { evidence: log.to_owned(), at: Some(at), ..verdict }
@@ -181,6 +193,7 @@ fn wait_until_serving(cluster: &Cluster, client: &mut Client) -> Result<()> {
     let timeout = Duration::from_secs(1) * cluster.timeout_factor;
     for member in 0..cluster.size() {
         let endpoint = cluster.endpoint(member);
+        // The key need not exist: any successful linearizable read shows that there is a quorum.
         while let Err(failure) =
             client.call::<pb::RangeResponse>(endpoint, Method::Range, &get("ready"), timeout)
         {
@@ -244,7 +257,8 @@ fn add_read_replica(cluster: &Cluster) -> Result<()> {
     let addition =
         MembershipChange { cluster, number, join_as: JoinAs::ReadReplica, status, is_cancelled };
     thread::scope(|scope| {
-        // The change needs a second thread, because only supervision starts the new member.
+        // `join` blocks until the new member serves, but only the supervision starts that member.
+        // So `join` gets a second thread, while this one supervises.
         let joining = scope.spawn(|| addition.join(&mut Client::new()?));
         while !joining.is_finished() {
             if let Err(error) = cluster.supervise() {
@@ -255,6 +269,7 @@ fn add_read_replica(cluster: &Cluster) -> Result<()> {
             thread::sleep(TICK);
         }
         let joined = joining.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        // The error says only that the change was cancelled. `status` names the step that hung.
         joined.with_context(|| format!("{}\n{}", status.lock(), cluster.log_tail(number)))
     })
 }
@@ -271,7 +286,9 @@ impl Drop for StopGuard<'_> {
     }
 }
 
-/// Creates the sessions of a run. Each gets the next process number, and a seed of its own.
+/// Creates the sessions of a run. Each gets the next *process* number, which identifies it in the
+/// history. Each also gets its own random generator, so that the timing of the threads does not
+/// decide which client gets which random numbers.
 struct SessionFactory<'a> {
     load: &'a Load<'a>,
     seeds: Rng,
@@ -336,8 +353,9 @@ impl<'a> ClusterRun<'a> {
         self.await_watchers(session)
     }
 
-    /// Starts the register, lease and lock clients. The register clients come first, because they
-    /// must be numbered from 0: every third of them only reads, and its number selects its member.
+    /// Starts the register, lease and lock clients. The register clients must get the process
+    /// numbers from 0, and so come first. They derive their roles from those numbers: clients 2, 5
+    /// and 8 only read, from members 0, 1 and 2.
     fn start_clients<'scope>(
         self,
         scope: &'scope Scope<'scope, '_>,
@@ -376,12 +394,15 @@ impl<'a> ClusterRun<'a> {
         'a: 'scope,
     {
         let mut faults = Vec::new();
+        // The schedule is ordered by the faults' starts.
         for (position, fault) in self.trial.schedule.0.iter().enumerate() {
             self.supervise_until(fault.at)?;
             faults.push(scope.spawn(move || self.nemesis.inject(position, fault)));
         }
         self.supervise_until(self.load.time_limit)?;
-        // A membership change has no fixed duration, so it can outlast the time limit.
+        // All other faults end at the time limit, but a membership change continues until it is
+        // complete. It needs the supervision meanwhile, so its thread is polled before it is
+        // joined.
         self.retry(|| {
             if faults.iter().all(ScopedJoinHandle::is_finished) {
                 return Ok(());
@@ -404,9 +425,10 @@ impl<'a> ClusterRun<'a> {
         format!("a membership change has not completed ({step})\n{log}")
     }
 
-    /// Waits until every member serves the registers, and lists exactly the members that run. The
-    /// lists are sorted, because their order has no meaning. A difference means that a membership
-    /// change was lost or has left a member behind.
+    /// Waits until every member serves the registers, and its member list has exactly the members
+    /// that the test runs. A difference means that a membership change was lost or has left a
+    /// member behind. The lists are compared by their sorted peer URLs, because their order has no
+    /// meaning.
     fn await_members(self, session: &mut Session<'_>) -> Result<()> {
         let cluster = self.load.cluster;
         let mut peer_urls: Vec<String> =
@@ -517,6 +539,7 @@ fn check_member(
     let not_serving = |failure: Failure| {
         format!("member {name} does not serve reads ({failure})\n{}", cluster.log_tail(member))
     };
+    // A session moves to a random member after a failure, so each attempt sets the member again.
     session.member = member;
     session.execute(&list(registers::DIRECTORY)).map_err(not_serving)?;
     let listed = membership::list(&mut session.client, cluster, member).map_err(not_serving)?;

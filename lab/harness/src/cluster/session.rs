@@ -1,5 +1,7 @@
-//! The clients of a run: what they share ([`Load`]), and how one of them sends and records its
-//! requests ([`Session`]).
+//! The clients of a run of `synod test --cluster`: what they share ([`Load`]), and how one of them
+//! sends and records its requests ([`Session`]). The record is the *history*, which also has the
+//! run's clock. After the run, the *checker* decides whether a correct store could have produced
+//! that history.
 //!
 //! Each client is a thread that works in *rounds*. Its workload decides what a round is: one
 //! operation on a register, or the whole life of a lease or a lock. A run has three phases:
@@ -51,13 +53,16 @@ pub(super) struct Load<'a> {
     pub(super) history: History,
     /// When the faults end, on the clock of the history.
     pub(super) time_limit: Duration,
-    /// For each [`Workload`], how many requests, events, leases or locks have succeeded.
+    /// For each [`Workload`], how many requests, events, leases or locks have succeeded. The index
+    /// is the workload as a `usize`. The counts are only for the report.
     pub(super) completed: [AtomicU64; 4],
     /// The first violation that a client has found without the checker.
     pub(super) violation: Mutex<Option<TrialVerdict>>,
-    /// The member that acknowledged the last put.
+    /// The member that acknowledged the last put. It is read only after a signal of
+    /// `put_acknowledged`, so its initial 0 is never used.
     last_acknowledger: Mutex<usize>,
-    /// Signals each acknowledged put to the faults that wait to strike a member right after one.
+    /// Signals each acknowledged put. Some faults wait for that, and then hit the member at once,
+    /// to find out whether it has acknowledged a write that was not safe yet.
     put_acknowledged: Condvar,
     last_unique_number: AtomicI64,
     is_stopped: AtomicBool,
@@ -98,7 +103,8 @@ impl<'a> Load<'a> {
         self.is_stopped() || self.history.now() >= self.time_limit
     }
 
-    /// Sleeps for this duration, or until the faults are over.
+    /// Sleeps for this duration, or until the faults are over. Faults use this too, and that is
+    /// what ends a long fault at the time limit.
     pub(super) fn sleep(&self, duration: Duration) {
         let end = self.history.now() + duration;
         while let Some(left) = end.checked_sub(self.history.now())
@@ -137,8 +143,8 @@ pub(super) struct Call<M> {
     pub(super) result: Result<M, Failure>,
 }
 
-/// One client. It stays with a member for a while, as real clients do, so that it sees a deposed
-/// leader's answers.
+/// One client. It stays with a member for a while, as real clients do. So it keeps asking a leader
+/// that was replaced without noticing, and would see that member's stale answers.
 pub(super) struct Session<'a> {
     pub(super) load: &'a Load<'a>,
     pub(super) client: Client,
@@ -147,7 +153,8 @@ pub(super) struct Session<'a> {
     pub(super) process: usize,
     /// The member that gets the next request.
     pub(super) member: usize,
-    /// Whether the client stays with that member even after failures.
+    /// Whether the client stays with that member even after failures. Some readers do, so that a
+    /// member gets a read as soon as it is back from a fault.
     pub(super) is_pinned: bool,
     workload: Workload,
     /// The average time from one round to the next.
@@ -188,7 +195,8 @@ impl<'a> Session<'a> {
         if self.has_recovered {
             return false;
         }
-        // The pause is uniform between zero and twice the interval, so its mean is the interval.
+        // The time between two starts is uniform from zero to twice the interval, so its mean is
+        // the interval. If the last round took longer than that time, the next starts at once.
         let due = self.round_began + self.rng.span(Duration::ZERO, 2 * self.interval);
         self.load.sleep(due.saturating_sub(self.load.history.now()));
         self.round_began = self.load.history.now();
@@ -220,7 +228,8 @@ impl<'a> Session<'a> {
         timeout * self.load.cluster.timeout_factor
     }
 
-    /// Calls the client's member, without recording the call. After a failure the client moves on.
+    /// Calls the client's member, without recording the call. After a failure that member may be
+    /// down or cut off, so the client moves to a random one.
     pub(super) fn call<M: Message + Default>(
         &mut self,
         method: Method,
@@ -236,7 +245,8 @@ impl<'a> Session<'a> {
             self.switch_member();
             std::thread::sleep(PAUSE_AFTER_FAILURE);
         } else if method == Method::Put {
-            // Only a plain put counts. A transaction may succeed without writing anything.
+            // The waiting faults need an acknowledged write. Only a plain put is signaled, because
+            // a transaction may succeed without writing anything.
             load.signal_acknowledgement(member);
         }
         Call { member, start, end, result }
@@ -273,8 +283,9 @@ impl<'a> Session<'a> {
         self.load.history.record(Some(self.process), call.member, time, request, completion);
     }
 
-    /// Reports a violation that the history does not show. `what_happened` continues the sentence
-    /// "process 3 ". Only the first violation of a run is kept.
+    /// Reports a violation that the history does not show. `what_happened` continues a sentence
+    /// that starts with the client, as in "process 3 ". A run has only one verdict, so only its
+    /// first violation is kept.
     pub(super) fn report(&self, what_happened: &str) {
         let sentence = format!("process {} {what_happened}", self.process);
         let mut verdict = TrialVerdict::new(Validity::Invalid(self.workload.name()), sentence);

@@ -1,6 +1,10 @@
 //! Turns the flags of `synod test --cluster` into a [`ClusterTest`]: the program, the workloads,
 //! and the numbers of members and clients. Flags that cannot work are refused here, before any
 //! member starts.
+//!
+//! A member is a *voter*, or a *read replica*, which serves clients but has no vote. A *register
+//! client* reads and writes a few shared keys. `--rate` and `--concurrency` apply only to these
+//! clients: the test itself chooses how many clients use watches, leases and locks.
 
 use std::path::Path;
 use std::time::Duration;
@@ -16,7 +20,8 @@ use crate::args::{Common, Concurrency};
 /// The most members in a run of `synod test --cluster`.
 const CLUSTER_MEMBERS_MAX: usize = 15;
 
-// With the other clients, this must stay below `SINGLE_PROCESSES_ABOVE` in `history`.
+// The history numbers all clients from 0, and uses the numbers above 1000 for operations of unknown
+// outcome (`SINGLE_PROCESSES_ABOVE`). So this limit and the few other clients must stay below that.
 /// The most register clients in a run of `synod test --cluster`; each is a thread.
 const CLUSTER_CLIENTS_MAX: usize = 200;
 
@@ -54,12 +59,15 @@ impl Workload {
         }
     }
 
+    /// Not every replication protocol has leases. A lock needs one too, which releases the lock if
+    /// its holder crashes.
     pub(super) fn needs_leases(self) -> bool {
         matches!(self, Workload::Lease | Workload::Lock)
     }
 
-    /// Parses names separated by commas. The result is sorted, and has no workload twice. Empty
-    /// names are skipped, so an empty text gives an empty list, which stands for the default.
+    /// Parses names separated by commas. The result is sorted and has no workload twice, so that
+    /// the report names each once and in a fixed order. Empty names are skipped, so an empty text
+    /// gives an empty list, which stands for the default.
     pub(super) fn parse_list(text: &str) -> Result<Vec<Workload>> {
         let mut workloads = Vec::new();
         for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
@@ -121,7 +129,8 @@ impl ClusterTest {
             members <= CLUSTER_MEMBERS_MAX,
             "--read-replicas {read_replicas}: the limit with --cluster is {CLUSTER_MEMBERS_MAX} members, including the voters"
         );
-        // A read replica is a learner, which is a member without a vote, that also serves clients.
+        // A read replica joins as a *learner*, a member without a vote. So the protocol must have
+        // learners, and the program must let them serve clients.
         if read_replicas > 0 {
             ensure!(
                 program.is_synod(),
@@ -138,10 +147,13 @@ impl ClusterTest {
             clients <= CLUSTER_CLIENTS_MAX,
             "--concurrency gives {clients} clients; the limit with --cluster is {CLUSTER_CLIENTS_MAX}"
         );
-        // `--rate` may be -0, which would give a negative interval.
+        // The parser refuses negative rates, but accepts -0, which would give an interval of minus
+        // infinity.
         let rate = common.rate.unwrap_or(DEFAULT_RATE).abs();
+        // The clients share the rate: 9 clients at 300 requests per second each send every 30 ms.
         let interval_seconds = (clients as f64 / rate).min(LONGEST_INTERVAL_SECONDS);
 
+        // The slow profile needs network namespaces, which this system may not allow.
         if args.slow {
             slow::check_support()?;
         }

@@ -1,8 +1,12 @@
 //! The result of a run of `synod test --cluster`: the checker's verdict on its *history*, the
 //! record of the clients' operations, and the *figures*, which are the measurements in its report.
 //!
+//! Besides operations, the history has *watch streams*, on which the members report every change
+//! of a key as an *event*. Each *workload* is a kind of client: registers, watches, leases or
+//! locks.
+//!
 //! Crashes, a failure to recover, and violations that a client finds by itself are not in the
-//! history. `run` weighs those against this verdict.
+//! history. The module `run` decides whether one of those takes precedence over this verdict.
 
 use std::path::Path;
 
@@ -30,15 +34,17 @@ pub(super) fn check(
     // learns which timed-out writes took effect. If it ran first, it would blame a wrong event on
     // the operations.
     for finding in watch::check(&recording.history) {
-        // These findings are never unknown, so all others hold.
+        // There is a finding for each guarantee. Unlike the check of linearizability, these checks
+        // never end as unknown, so a guarantee that is not violated holds.
         if let Finding::Violated(evidence) = finding.verdict {
             return Ok(violation(finding.guarantee, &evidence.reason));
         }
     }
     let mut verdict = judge::judge(&recording, Requirement::Level(Level::Linearizable), directory)?;
     if verdict.validity == Validity::Valid {
-        // The check above covers watches and leases. The lock clients check mutual exclusion
-        // themselves, and this function is not called if one of them has found a violation.
+        // The sentence so far says only that the history is linearizable, so each workload adds
+        // what it has shown. `watch::check` has verified watches and leases. The lock clients check
+        // mutual exclusion themselves, and this function is not called if one found a violation.
         for workload in workloads {
             verdict.sentence += match workload {
                 // Linearizability is all that registers promise.
@@ -52,7 +58,10 @@ pub(super) fn check(
     Ok(verdict)
 }
 
-/// The verdict on a guarantee that the watch events violate. They also show when leases ended.
+/// The verdict on a guarantee that `watch::check` has found violated.
+///
+/// One of those guarantees is about leases, because only the events show when a lease has ended.
+/// Its violation is classed as one of the lease workload, and all others as one of the watches.
 fn violation(guarantee: &str, reason: &str) -> TrialVerdict {
     if guarantee == "lease-timing" {
         let sentence = format!("violates lease timing: {reason}");
@@ -62,7 +71,8 @@ fn violation(guarantee: &str, reason: &str) -> TrialVerdict {
     TrialVerdict::new(Validity::Invalid(Workload::Watch.name()), sentence)
 }
 
-/// The figures of the report. `completed` has the successes of each of [`Workload::ALL`].
+/// The figures of the report, each with its lines for the terminal and its value for
+/// `results.json`. `completed` has the successes of each of [`Workload::ALL`], in that order.
 pub(super) fn figures(
     test: &ClusterTest,
     totals: &Totals,

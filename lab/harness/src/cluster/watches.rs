@@ -1,10 +1,14 @@
 //! The watch workload: a *watcher* follows the changes of all keys from the first revision. A
 //! *revision* numbers the changes of the whole store, from 1.
 //!
-//! It reads a stream from one member for a few seconds, and then resumes at a random member after
-//! the last event that it got. Each stream becomes a line of the history, and the checker verifies
-//! that its events are ordered, unique and complete. The events also tell the checker which of the
-//! timed-out writes took effect, and when leases ended.
+//! The watcher reads a stream of *events*, one for each changed key, from one member for a few
+//! seconds. Then it resumes at a random member after the last event that it got. Each stream
+//! becomes a line of the run's *history*. After the run, the *checker* verifies that its events are
+//! ordered, unique and complete. The events also tell the checker which of the timed-out writes
+//! took effect, and when leases ended.
+//!
+//! The watcher also asks for *progress responses*. Such a response has no events, and promises that
+//! all events up to its revision have been sent.
 
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
@@ -33,7 +37,7 @@ const REVISION_SPREAD: u64 = 200;
 const PAUSE_BETWEEN_STREAMS: Duration = Duration::from_millis(20);
 
 /// Watches until the run is stopped. `reached` is the revision up to which the watcher has received
-/// all events.
+/// all events. After the faults, the run waits until `reached` is the revision of its last write.
 pub(super) fn run(session: &mut Session<'_>, reached: &AtomicI64) {
     while !session.load.is_stopped() {
         let next = reached.load(Relaxed) + 1;
@@ -45,7 +49,8 @@ pub(super) fn run(session: &mut Session<'_>, reached: &AtomicI64) {
             // revision is at least 1, because 0 would mean "from now on".
             0..3 => watch(session, (next - distance).max(1), reached),
             // Start in the future. That skips events, so this stream must not advance `reached`.
-            // After the faults the writes end, and the revision might never come.
+            // After the faults, the writes end and a future revision might never come, so the
+            // stream then resumes exactly instead.
             3 if !session.load.faults_are_over() => {
                 let ignored = AtomicI64::new(0);
                 watch(session, next + distance, &ignored);
@@ -62,6 +67,7 @@ fn watch(session: &mut Session<'_>, start_revision: i64, reached: &AtomicI64) {
         key: RANGE_START.into(),
         range_end: RANGE_END.into(),
         start_revision,
+        // Each event then has the key's previous value, which the checker verifies too.
         prev_kv: true,
         ..Default::default()
     }));
@@ -72,10 +78,9 @@ fn watch(session: &mut Session<'_>, start_revision: i64, reached: &AtomicI64) {
 
     let mut responses = Vec::new();
     let on_response = |response: pb::WatchResponse| {
-        // The member has ended the watch. The checker judges only what was delivered, and no
-        // guarantee forbids a cancellation, so it is not recorded: having no events, it would be
-        // taken for a progress response. The next stream resumes. If the member cancels every
-        // stream, the watcher never catches up, and the recovery fails.
+        // A member may cancel a watch, and the next stream then resumes. The cancellation has no
+        // events, so it must not be recorded: the checker would take it for a progress response.
+        // Members that cancel every stream still fail the run, as the watcher never catches up.
         if response.canceled {
             return ControlFlow::Break(());
         }
@@ -85,7 +90,8 @@ fn watch(session: &mut Session<'_>, start_revision: i64, reached: &AtomicI64) {
             reached.fetch_max(last.mod_revision, Relaxed);
         }
         load.completed[Workload::Watch as usize].fetch_add(response.events.len() as u64, Relaxed);
-        // The confirmation of the watch has no events, and would be taken for a progress response.
+        // The first response only confirms that the watch is `created`. Like a cancellation it has
+        // no events, and would be taken for a progress response.
         if !response.created {
             responses.push(describe_response(&response, load.history.now()));
         }
@@ -153,8 +159,8 @@ fn describe_event(event: &mvccpb::Event) -> Option<Value> {
         "revision": pair.mod_revision,
         "previous": event.prev_kv.as_ref().map(describe_pair),
     });
-    // A deletion has no value and creates nothing. A put has created its key if the key has no
-    // older revision.
+    // A deletion has no value and creates nothing. A put has created its key if the revision of the
+    // key's creation is that of this very write.
     if is_put {
         described["value"] = text(&pair.value).into();
         described["created"] = (pair.create_revision == pair.mod_revision).into();
