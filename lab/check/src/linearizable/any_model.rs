@@ -5,10 +5,14 @@
 //! *entries*: the operations that took effect, or may have. This file builds that list, and
 //! translates the result into a verdict that names positions in the history.
 
+use std::collections::BTreeSet;
+
+use super::gaps::attached_leases;
 use super::search::{Entry, Search, search};
 use crate::budget::Budget;
+use crate::etcd::Request;
 use crate::explain::{sentence, words};
-use crate::history::{Call, Datum, History, Key, ModelKind, Outcome, Reply, is_local};
+use crate::history::{Call, Datum, History, Key, ModelKind, NEVER, Outcome, Reply, is_local};
 use crate::model::store::{Names, Origin, StoreModel};
 use crate::model::{
     Bag, Bank, Counter, KeyValue, Model, Mutex, PriorityQueue, Queue, Register, Set, Stack,
@@ -45,13 +49,61 @@ pub fn search_part(history: &History, part: &[u32], budget: &Budget<'_>) -> Verd
             Ok(bank) => run::<Bank>(history, part, &bank, budget),
             Err(evidence) => Verdict::Violated(evidence),
         },
-        ModelKind::Etcd => {
-            // The search gets etcd's histories if their replies lack revisions. Only revisions show
-            // that a store had earlier contents, so the search assumes a new, empty store.
-            let names = Names::new(history);
-            run(history, part, &StoreModel { names: &names, origin: Origin::Fresh }, budget)
+        ModelKind::Etcd => search_store(history, part, budget),
+    }
+}
+
+/// Searches a history of etcd's store whose replies lack revisions.
+fn search_store(history: &History, part: &[u32], budget: &Budget<'_>) -> Verdict {
+    // Only revisions show that a store had earlier contents, so the search assumes a new, empty
+    // store.
+    let names = Names::new(history);
+    let model = StoreModel { names: &names, origin: Origin::Fresh };
+    let verdict = run(history, part, &model, budget);
+    if verdict.decided() != Some(false) {
+        return verdict;
+    }
+    // A lease may have expired and deleted its keys, which no operation records. Each lease can
+    // double the work of the search, so expiries are tried only if no order works without them.
+    let expiries = possible_expiries(history, part);
+    if expiries.is_empty() {
+        return verdict;
+    }
+    run_with_unrecorded(history, part, &expiries, &model, budget)
+}
+
+/// A call that the history does not record, but that may have taken effect.
+struct UnrecordedCall {
+    /// The position of an operation. The call cannot take effect before that operation is invoked.
+    after: u32,
+    call: Call,
+}
+
+/// The expiries that may have deleted keys, in the order of `part`. An expiry has the same effect
+/// as a revocation. A lease can expire once, and once more after each grant of its ID.
+fn possible_expiries(history: &History, part: &[u32]) -> Vec<UnrecordedCall> {
+    let mut attached = BTreeSet::new();
+    let mut expiries = Vec::new();
+    for &position in part {
+        let operation = &history.operations[position as usize];
+        if operation.outcome == Outcome::Failed {
+            continue;
+        }
+        for id in attached_leases(operation) {
+            if attached.insert(id) {
+                expiries.push((position, id));
+            }
+        }
+        if let Call::Etcd(request) = &operation.call
+            && let Request::LeaseGrant { id, .. } = **request
+        {
+            expiries.push((position, id));
         }
     }
+    // The expiry of a lease that never has keys explains no reply.
+    expiries.retain(|(_, id)| attached.contains(id));
+    let revocation = |id| Call::Etcd(Request::LeaseRevoke { id }.into());
+    expiries.into_iter().map(|(after, id)| UnrecordedCall { after, call: revocation(id) }).collect()
 }
 
 /// Searches the operations of `part` under `model`.
@@ -59,6 +111,21 @@ fn run<M>(history: &History, part: &[u32], model: &M, budget: &Budget<'_>) -> Ve
 where
     M: Model<Call = Call, Reply = Reply>,
 {
+    run_with_unrecorded(history, part, &[], model, budget)
+}
+
+/// Like [`run`], but also tries the `unrecorded` calls, which must be in the order of `part`.
+fn run_with_unrecorded<M>(
+    history: &History,
+    part: &[u32],
+    unrecorded: &[UnrecordedCall],
+    model: &M,
+    budget: &Budget<'_>,
+) -> Verdict
+where
+    M: Model<Call = Call, Reply = Reply>,
+{
+    let mut unrecorded = unrecorded.iter().peekable();
     let mut entries: Vec<Entry<'_, M>> = Vec::with_capacity(part.len());
     let mut positions = Vec::with_capacity(part.len());
     for &position in part {
@@ -73,22 +140,33 @@ where
             invoked: operation.invoked,
             completed: operation.completed,
         });
-        positions.push(position);
+        positions.push(Some(position));
+        while let Some(UnrecordedCall { call, .. }) =
+            unrecorded.next_if(|next| next.after == position)
+        {
+            entries.push(Entry { call, reply: None, invoked: operation.invoked, completed: NEVER });
+            positions.push(None);
+        }
     }
     verdict_of(search(model, &entries, budget), history, part, &positions)
 }
 
 /// Turns the result of a search into a verdict. `positions` has each entry's position in the
-/// history.
-fn verdict_of(result: Search, history: &History, part: &[u32], positions: &[u32]) -> Verdict {
+/// history, or `None` for an unrecorded call, which the verdict leaves out.
+fn verdict_of(
+    result: Search,
+    history: &History,
+    part: &[u32],
+    positions: &[Option<u32>],
+) -> Verdict {
     let to_positions = |entries: Vec<u32>| -> Vec<u32> {
-        entries.into_iter().map(|entry| positions[entry as usize]).collect()
+        entries.into_iter().filter_map(|entry| positions[entry as usize]).collect()
     };
     match result {
         Search::Linearization(order) => Verdict::Holds(Witness { order: to_positions(order) }),
         Search::None { stuck, open, longest: _ } => Verdict::Violated(Evidence {
             operations: to_positions(open),
-            reason: why_stuck(history, positions[stuck as usize]),
+            reason: why_stuck(history, positions[stuck as usize].expect("it has a completion")),
             key: key_of(history, part),
             ..Evidence::default()
         }),
@@ -121,4 +199,46 @@ pub(super) fn key_of(history: &History, part: &[u32]) -> Option<Key> {
         return None;
     }
     part.first().map(|&i| history.operations[i as usize].key)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::formats::{Options, read_all};
+
+    /// Searches requests to etcd that run one after another, each with its reply.
+    fn verdict(exchanges: &[(&str, &str)]) -> Verdict {
+        let mut text = String::new();
+        for (i, (request, reply)) in exchanges.iter().enumerate() {
+            let times = format!(r#""start":{},"end":{}"#, 2 * i, 2 * i + 1);
+            text += &format!(r#"{{"process":0,{times},"request":{request},"reply":{reply}}}"#);
+            text.push('\n');
+        }
+        let history = read_all(text.as_bytes(), "test", &Options::default()).unwrap().remove(0);
+        let all: Vec<u32> = (0..exchanges.len() as u32).collect();
+        search_part(&history, &all, &Budget::default())
+    }
+
+    /// An expiry deletes all keys of its lease at once, permanently, and deletes no other key.
+    #[test]
+    fn a_lease_may_expire_unrecorded() {
+        let holds = |exchanges: &[(&str, &str)]| verdict(exchanges).decided();
+        let grant = (r#"{"lease_grant":{"id":7}}"#, "{}");
+        let put = (r#"{"put":{"key":"a","value":"1","lease":7}}"#, "{}");
+        let put_b = (r#"{"put":{"key":"b","value":"1","lease":7}}"#, "{}");
+        let detach = (r#"{"put":{"key":"a","value":"1"}}"#, "{}");
+        let gone = (r#"{"range":{"key":"a"}}"#, r#"{"pairs":[]}"#);
+        let found = (gone.0, r#"{"pairs":[{"key":"a","value":"1"}]}"#);
+        let b_gone = (r#"{"range":{"key":"b"}}"#, gone.1);
+
+        let Verdict::Holds(witness) = verdict(&[grant, put, found, gone]) else {
+            panic!("the lease may have expired between the reads");
+        };
+        assert_eq!(witness.order, [0, 1, 2, 3]);
+        assert_eq!(holds(&[put, gone, grant, put, gone, grant, put, gone]), Some(true));
+        assert_eq!(holds(&[grant, put, gone, found]), Some(false));
+        assert_eq!(holds(&[grant, put, gone, put]), Some(false));
+        assert_eq!(holds(&[grant, put, put_b, b_gone, found]), Some(false));
+        assert_eq!(holds(&[grant, put, detach, gone]), Some(false));
+    }
 }

@@ -261,7 +261,7 @@ fn can_cause(request: &Request, change: &SeenChange) -> bool {
 }
 
 /// The leases to which an operation may attach keys. The ID 0 in a put means that it has no lease.
-fn attached_leases(operation: &Operation) -> Vec<i64> {
+pub(super) fn attached_leases(operation: &Operation) -> Vec<i64> {
     let Call::Etcd(request) = &operation.call else { return Vec::new() };
     let mut leases = Vec::new();
     match &**request {
