@@ -136,21 +136,22 @@ impl<'a> Converter<'a> {
     fn convert_read(&mut self, key: Key, reply: &[Value]) -> Option<Value> {
         let [version, value] = *reply else { return None };
         let Datum::Int(version) = *self.history.value(version) else { return None };
-        // The version alone would hide that the read returned another value than was written. So
-        // such a read gets a text that nobody writes, which the checkers report as a violation.
-        if self.acknowledged.contains(&(key, version))
-            && !self.written.contains(&(key, version, value))
-        {
-            let text = format!("{} at version {version}", self.history.value(value));
-            return Some(self.intern(Datum::text(text)));
-        }
         self.convert_seen(key, version, value)
     }
 
     /// The plain value for a version that an operation saw with `value`. It is `None` if several
-    /// writes of unknown outcome may have created that version. `value` only serves to find such a
-    /// write: it is not checked for version 0, or for a version that an answered write reported.
+    /// writes of unknown outcome may have created that version.
     fn convert_seen(&mut self, key: Key, version: i64, value: Value) -> Option<Value> {
+        // The version alone would hide that the operation saw another value than was written. So it
+        // gets a text that nobody writes, which the checkers report as a violation.
+        let needs_answered_write = match version {
+            0 => value != Value::NIL,
+            _ => self.acknowledged.contains(&(key, version)),
+        };
+        if needs_answered_write && !self.written.contains(&(key, version, value)) {
+            let text = format!("{} at version {version}", self.history.value(value));
+            return Some(self.intern(Datum::text(text)));
+        }
         if version == 0 {
             return Some(Value::NIL);
         }

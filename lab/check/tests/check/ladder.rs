@@ -311,6 +311,23 @@ fn the_right_version_does_not_excuse_a_wrong_value() {
     assert_eq!(causal("[1 6]"), Some(false));
 }
 
+/// A compare-and-set must expect the value of the version before its own, and version 0 has none.
+#[test]
+fn a_version_is_seen_only_with_its_own_value() {
+    let causal = |function: &str, argument: &str, result: &str| {
+        let text = format!(
+            "{STALE_VERSION}
+            {{:process 2 :type :invoke :f :{function} :value [nil {argument}]}}
+            {{:process 2 :type :ok :f :{function} :value {result}}}"
+        );
+        holds(&reports(&text, "versions")[0], Level::Causal)
+    };
+    assert_eq!(causal("cas", "[5 7]", "[2 [5 7]]"), Some(true));
+    assert_eq!(causal("cas", "[6 7]", "[2 [6 7]]"), Some(false));
+    assert_eq!(causal("read", "nil", "[0 nil]"), Some(true));
+    assert_eq!(causal("read", "nil", "[0 5]"), Some(false));
+}
+
 /// The reads force the processes 8, 9 and 13 into a cycle. The search meets it in a repair that
 /// undoes one edge and adds another, and must then look at that key again.
 #[test]
