@@ -12,10 +12,7 @@
 //! that it was not recorded.
 //!
 //! A *form* is a parsed JSON or EDN value. `fields::check` refuses an object in which the name of a
-//! field looks misspelt. It needs a list of the object's names, and such lists exist only for
-//! ranges, puts, deletes, transactions, comparisons, replies and pairs. That is a limitation, not a
-//! rule of the format: in any other object, such as a lease or a watch, a misspelt field counts as
-//! missing.
+//! field looks misspelt.
 
 use super::fields;
 use super::form::{Form, Malformed, datum};
@@ -38,14 +35,24 @@ pub(super) fn request(builder: &mut Builder, form: &Form<'_>) -> Result<Request,
         "delete" => Request::Delete(delete(builder, body)?),
         "txn" => Request::Txn(txn(builder, body)?),
         "lease_grant" => {
+            fields::check(&fields::LEASE_GRANT, body)?;
             Request::LeaseGrant { id: number(body, "id", 0)?, ttl: number(body, "ttl", 0)? }
         }
-        "lease_revoke" => Request::LeaseRevoke { id: number(body, "id", 0)? },
-        "keep_alive" => Request::LeaseKeepAlive { id: number(body, "id", 0)? },
-        "compact" => Request::Compact { revision: number(body, "revision", 0)? },
+        "lease_revoke" => Request::LeaseRevoke { id: lease_id(body)? },
+        "keep_alive" => Request::LeaseKeepAlive { id: lease_id(body)? },
+        "compact" => {
+            fields::check(&fields::COMPACT, body)?;
+            Request::Compact { revision: number(body, "revision", 0)? }
+        }
         "other" => Request::Other,
         _ => return Err(form.expected(EXPECTED_REQUEST)),
     })
+}
+
+/// The ID of the lease in a revocation or a keep-alive.
+fn lease_id(object: &Form<'_>) -> Result<i64, Malformed> {
+    fields::check(&fields::LEASE_ID, object)?;
+    number(object, "id", 0)
 }
 
 fn range(builder: &mut Builder, object: &Form<'_>) -> Result<Range, Malformed> {
@@ -156,6 +163,7 @@ pub(super) fn reply(
 /// The reply to one operation of a transaction.
 fn txn_reply(builder: &mut Builder, form: &Form<'_>) -> Result<TxnReply, Malformed> {
     let (name, body) = single_entry(form, EXPECTED_IN_TXN)?;
+    fields::check(&fields::REPLY, body)?;
     Ok(match name {
         "range" => TxnReply::Range(range_reply(builder, body)?),
         "put" => TxnReply::Put,
@@ -194,7 +202,9 @@ pub(super) fn add_watch(
     object: &Form<'_>,
     line: u32,
 ) -> Result<(), Malformed> {
+    fields::check(&fields::WATCH_LINE, object)?;
     let request = object.get("watch").ok_or_else(|| object.expected("\"watch\""))?;
+    fields::check(&fields::WATCH_REQUEST, request)?;
     // The client appears only in messages, so it may be left out.
     let client = number(request, "client", 0)?;
     let key = key(builder, request)?;
@@ -217,6 +227,7 @@ fn watch_response(
     time_scale: TimeScale,
     object: &Form<'_>,
 ) -> Result<WatchResponse, Malformed> {
+    fields::check(&fields::WATCH_RESPONSE, object)?;
     let is_progress = is_set(object, "progress")?;
     let kind = if is_progress { ResponseKind::Progress } else { ResponseKind::Events };
     let events = array(builder, object, "events", watch_event)?;
@@ -232,6 +243,7 @@ fn watch_response(
 }
 
 fn watch_event(builder: &mut Builder, object: &Form<'_>) -> Result<WatchEvent, Malformed> {
+    fields::check(&fields::WATCH_EVENT, object)?;
     let key = key(builder, object)?;
     let change = match object.get("type").and_then(Form::name) {
         Some("put") => Change::Put(value(builder, object)),
@@ -244,7 +256,10 @@ fn watch_event(builder: &mut Builder, object: &Form<'_>) -> Result<WatchEvent, M
         // `null` claims that the key did not exist. Any other value that is not an object has no
         // state to compare either, and is read like `null`.
         Some(previous) if previous.map().is_none() => Some(None),
-        Some(previous) => Some(Some(state_of_key(builder, key, previous)?)),
+        Some(previous) => {
+            fields::check(&fields::PAIR, previous)?;
+            Some(Some(state_of_key(builder, key, previous)?))
+        }
     };
     let revision = number(object, "revision", 0)?;
     Ok(WatchEvent { key, change, revision, created: flag(object, "created")?, previous })

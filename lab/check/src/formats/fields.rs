@@ -63,9 +63,7 @@ pub(super) const HEADER: Schema = Schema {
     synonyms: SYNONYMS,
 };
 
-// The parts of requests to etcd's store, and of its replies. Watches, leases and compactions have
-// no schema, so a misspelt field in them counts as missing. That is a gap in this check, and not a
-// rule of the format: nothing about those parts needs an exemption.
+// The parts of requests to etcd's store, and of its replies.
 pub(super) const DELETE: Schema = Schema::new(&["key", "end"]);
 pub(super) const TXN: Schema = Schema::new(&["compare", "then", "else"]);
 pub(super) const RANGE: Schema = Schema::new(&["key", "end", "revision", "limit", "serializable"]);
@@ -74,6 +72,18 @@ pub(super) const COMPARE: Schema = Schema::new(&["key", "target", "result", "to"
 pub(super) const PAIR: Schema = Schema::new(&["key", "value", "create", "mod", "version", "lease"]);
 pub(super) const REPLY: Schema =
     Schema::new(&["revision", "pairs", "count", "deleted", "succeeded", "replies", "error"]);
+pub(super) const LEASE_GRANT: Schema = Schema::new(&["id", "ttl"]);
+pub(super) const LEASE_ID: Schema = Schema::new(&["id"]);
+pub(super) const COMPACT: Schema = Schema::new(&["revision"]);
+
+// The parts of a line with a watch stream.
+pub(super) const WATCH_LINE: Schema = Schema::new(&["watch", "responses"]);
+pub(super) const WATCH_REQUEST: Schema =
+    Schema::new(&["client", "key", "end", "revision", "progress", "previous"]);
+pub(super) const WATCH_RESPONSE: Schema =
+    Schema::new(&["events", "revision", "progress", "time", "error"]);
+pub(super) const WATCH_EVENT: Schema =
+    Schema::new(&["type", "key", "value", "revision", "created", "previous"]);
 
 /// An invocation or a completion in Jepsen's format.
 ///

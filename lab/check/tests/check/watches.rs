@@ -256,3 +256,31 @@ fn a_partly_known_revision_explains() {
         assert_eq!(with(&watch_all), [guarantee], "{claim}");
     }
 }
+
+/// A misspelt field is refused. If it counted as missing, a watch of a range would look like a
+/// watch of one key, for example, and its correct events would be violations.
+#[test]
+fn misspelt_fields_of_watches_and_leases_are_refused() {
+    let request = |request: &str| format!(r#"{{"process":0,"start":0,"request":{request}}}"#);
+    let response = |body: &str| format!(r#"{{"watch":{{"key":"a"}},"responses":[{body}]}}"#);
+    let event = |more: &str| response(&format!(r#"{{"events":[{}]}}"#, delete("a", 2, more)));
+    let txn = r#"{"txn":{}},"end":1,"reply":{"replies":[{"range":{"pair":[]}}]}"#;
+    for (line, meant) in [
+        (request(r#"{"lease_grant":{"id":7,"TTL":2}}"#), "ttl"),
+        (request(r#"{"lease_revoke":{"ID":7}}"#), "id"),
+        (request(r#"{"keep_alive":{"ID":7}}"#), "id"),
+        (request(r#"{"compact":{"revison":2}}"#), "revision"),
+        (request(txn), "pairs"),
+        (r#"{"watch":{"key":"a"},"response":[]}"#.to_string(), "responses"),
+        (r#"{"watch":{"key":"a","edn":"z"}}"#.to_string(), "end"),
+        (response(r#"{"event":[]}"#), "events"),
+        (event(r#","previus":null"#), "previous"),
+        (event(r#","previous":{"vaule":"1"}"#), "value"),
+    ] {
+        let text = format!("{OPERATIONS}{line}");
+        let error = read_all(text.as_bytes(), "test", &Options::default()).expect_err(&line);
+        assert!(error.expected.contains(&format!("may mean \"{meant}\"")), "{error}");
+    }
+    let unrelated = event(r#","node":"n1","version":1"#);
+    assert_eq!(history(&format!("{OPERATIONS}{unrelated}")).watches.len(), 1);
+}
