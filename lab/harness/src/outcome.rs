@@ -22,7 +22,7 @@ pub enum Validity {
     /// The run shows too little, or the checker reached a limit.
     Unknown,
     /// The subject misbehaved. The word names the class of failure, such as `crash`. `--shrink`
-    /// accepts a run with fewer faults only if it fails with the same class.
+    /// repeats a failed run with fewer faults, and uses the class to recognize the same failure.
     Invalid(&'static str),
 }
 
@@ -31,11 +31,12 @@ pub enum Validity {
 pub struct TrialVerdict {
     /// Whether the run has passed. It decides the exit status.
     pub validity: Validity,
-    /// The reason, as one sentence without a final period.
+    /// The reason, as one sentence. It has no final period, because clauses may be appended.
     pub sentence: String,
     /// Further lines: the operations that prove it, or a node's last output.
     pub evidence: String,
-    /// The time of the violation, if there is one and its time is known.
+    /// The time of the failure, if there is one and its time is known. An unknown verdict may have
+    /// a time too, such as when a server failed to recover.
     pub at: Option<Duration>,
     /// The operations that prove a violation. The page links each to the events that concern it.
     pub operations: Vec<CitedOperation>,
@@ -48,10 +49,12 @@ pub struct CitedOperation {
     pub text: String,
     /// When the client sent the request.
     pub invoked: Duration,
-    /// When the reply arrived. If the outcome is unknown, it equals `invoked`.
+    /// When the reply arrived. An operation whose outcome is unknown has no such time, and repeats
+    /// `invoked` here.
     pub completed: Duration,
-    /// For each write of the operation, its key (if it has one) and its value. The page searches
-    /// messages for these words, to show how the write was replicated.
+    /// For each write of the operation, its key (if it has one) and its value: `[["3", "7"]]` for a
+    /// write of 7 to the key 3, and `[["7"]]` for adding 7 to a set. The page shows the messages
+    /// that contain all words of a write, because they show how that write was replicated.
     pub written: Vec<Vec<String>>,
 }
 
@@ -86,14 +89,16 @@ impl TrialVerdict {
 /// A fault as it was injected.
 #[derive(Clone, Debug)]
 pub struct InjectedFault {
-    /// The kind and shape, from [`Fault::title`].
+    /// The kind and any shape, from [`Fault::title`]: `kill`, or `partition:halves`.
     pub title: String,
-    /// The row of the affected node in the [`EventLog`]; `None` unless it hit exactly one node.
+    /// The row of the affected node in the [`EventLog`], and so on the page, which draws each node
+    /// in a row of its own. It is `None` if the fault hit several nodes or none.
     pub row: Option<usize>,
     /// What the fault hit and why, such as "n1 (the busiest)". It starts with "no node" if the
     /// fault found no target.
     pub target: String,
-    /// When the fault started. That is later than planned if it waited for its target.
+    /// When the fault started. That is later than planned if it waited for an event, such as the
+    /// election of a new leader.
     pub from: Duration,
     /// When the fault was undone.
     pub to: Duration,
@@ -101,10 +106,11 @@ pub struct InjectedFault {
     pub effect: Option<String>,
     /// The fault's entry in the schedule.
     pub planned: Fault,
-    /// The requests that each node got during the fault. `coverage` fills them in after the run.
+    /// The requests that each node got during the fault, for all nodes of the run. The list is
+    /// empty until the module `coverage` assesses the fault after the run.
     pub nodes: Vec<NodeRequests>,
-    /// What the fault failed to test, each with advice on what to change. `coverage` fills this in
-    /// too.
+    /// What the fault failed to test, such as a failover, each with advice on what to change.
+    /// `coverage` fills this in too.
     pub shortcomings: Vec<String>,
 }
 
@@ -113,7 +119,7 @@ pub struct InjectedFault {
 pub struct NodeRequests {
     /// The node's name, such as `n1`.
     pub node: String,
-    /// Whether the node was down for some of the time.
+    /// Whether the node was down at any time during the fault.
     pub down: bool,
     /// The requests that change nothing.
     pub reads: RequestCounts,
@@ -121,15 +127,17 @@ pub struct NodeRequests {
     pub writes: RequestCounts,
 }
 
-/// How many requests were sent during a fault, and how they had ended when the fault did. The rest
-/// had no reply yet, or an unknown outcome.
+/// How many requests were sent during a fault, and how many of them were answered before it ended.
+///
+/// A later reply says nothing about what the node could do during the fault. Such a request counts
+/// only in `sent`, as does one with an unknown outcome, so `sent` may exceed `ok + refused`.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct RequestCounts {
     /// All requests.
     pub sent: u64,
     /// The successful requests.
     pub ok: u64,
-    /// The requests that certainly had no effect.
+    /// The requests that got an error which promises that they had no effect.
     pub refused: u64,
 }
 
@@ -170,6 +178,7 @@ impl Default for Latencies {
 }
 
 impl Latencies {
+    /// The reported quantiles, each with its name in the report and in `results.json`.
     const QUANTILES: [(&'static str, f64); 4] =
         [("median", 0.5), ("p95", 0.95), ("p99", 0.99), ("max", 1.0)];
 
@@ -191,7 +200,7 @@ impl Latencies {
     }
 
     /// The quantiles for the report: "median 0.4 ms, p95 2.1 ms, p99 15.0 ms, max 230 ms". If
-    /// nothing was recorded they are all 0, which `is_empty` tells from a fast run.
+    /// nothing was recorded they are all 0, which looks like a fast run, so check `is_empty` first.
     pub fn text(&self) -> String {
         let mut quantiles = Vec::new();
         for (name, milliseconds) in self.milliseconds() {

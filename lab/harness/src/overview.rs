@@ -1,5 +1,6 @@
 //! The overview at the top of a run's page: a chart of outages, a chart of latency, and a table of
-//! the faults.
+//! the faults. The *page* is `run.html`, which `synod test` writes for a run. Below the overview it
+//! has the *diagram*, which draws the messages among the nodes over time.
 //!
 //! A run has too many requests to draw each one. So both charts divide its time into equal
 //! *intervals*, and draw a summary of the requests in each interval. An *exchange* is a request
@@ -60,7 +61,8 @@ pub(crate) fn section(faults: &[InjectedFault], events: &EventLog) -> String {
     out + "</section>"
 }
 
-/// Appends a chart or table with its heading. All arguments are HTML.
+/// Appends a chart or table with its heading. All arguments are HTML. The contents may be larger
+/// than their box, and `tabindex` lets a user scroll them with the keyboard.
 fn write_part(out: &mut String, title: &str, note: &str, contents: &str) {
     _ = write!(
         out,
@@ -76,12 +78,15 @@ fn legend(keys: &[(&str, &str)]) -> String {
     out
 }
 
-/// A label of a vertical axis. All have one length, so that the time axes of the charts line up.
+/// A label of a vertical axis. A chart's left margin depends on its longest label. So labels are
+/// padded to one length, with room for "n1 writes" or a somewhat longer name, which makes the time
+/// axes of the two charts line up.
 fn axis_label(text: &str) -> String {
     format!("{text:>14}")
 }
 
-/// The vertical extent of a bar in a row of the outage chart. It leaves a gap between rows.
+/// The vertical extent of a bar in a row of the outage chart. The row `r` reaches from `r` to
+/// `r + 1`, and the bar leaves a gap at both edges.
 fn bar_in_row(row: usize) -> Range<f64> {
     row as f64 + 0.15..row as f64 + 0.85
 }
@@ -134,8 +139,9 @@ impl<'a> Timeline<'a> {
     /// opaque: the `1.0` in each call is the opacity.
     fn outage_chart(&self) -> Chart {
         let exchanges = &self.events.exchanges;
-        // `events.rows` starts with the nodes, but has other rows too. So the number of nodes is
-        // taken from the requests, of which a timeline has at least one.
+        // `events.rows` has the names of the nodes, followed by other names such as that of the
+        // clients. So the number of nodes is taken from the highest node that got a request. A
+        // timeline has at least one request.
         let nodes = exchanges.iter().map(|exchange| exchange.node + 1).max().unwrap_or(0);
         let is_merged = nodes > LISTED_NODES_MAX;
         let names = if is_merged { &["all".to_owned()] } else { &self.events.rows[..nodes] };
@@ -149,23 +155,35 @@ impl<'a> Timeline<'a> {
         let mut chart = Chart::new("outages over time", size, self.time_axis(), Axis::rows(labels));
         self.draw_faults(&mut chart, 1.0, bar_in_row(0));
         for node in 0..names.len() {
-            for (row, is_write) in [(2 * node + 1, false), (2 * node + 2, true)] {
+            // The rows follow the labels: row 0 has the faults, and each node then takes two.
+            let reads_row = 1 + 2 * node;
+            let writes_row = reads_row + 1;
+            for (row, is_write) in [(reads_row, false), (writes_row, true)] {
                 let in_row = exchanges.iter().filter(|exchange| {
                     exchange.is_write == is_write && (is_merged || exchange.node == node)
                 });
                 self.draw_availability(&mut chart, row, &self.availability(in_row));
 
-                // A merged row has no downtimes, because the other nodes in it may be up.
-                let downtimes =
-                    self.events.downtimes.iter().filter(|(down, ..)| *down == node && !is_merged);
-                let bars = downtimes
-                    .map(|(_, from, to)| (from.as_secs_f64()..to.as_secs_f64(), bar_in_row(row)));
-                chart.bars(Color::Gray, 1.0, bars);
+                // Downtimes are drawn last, to cover the failed requests that they explain. A
+                // merged row has no downtimes, because the other nodes in it may be up.
+                if !is_merged {
+                    self.draw_downtimes(&mut chart, row, node);
+                }
             }
         }
         chart
     }
 
+    /// Draws a gray bar for each period in which `node` was down.
+    fn draw_downtimes(&self, chart: &mut Chart, row: usize, node: usize) {
+        let downtimes = self.events.downtimes.iter().filter(|(down, ..)| *down == node);
+        let bars =
+            downtimes.map(|(_, from, to)| (from.as_secs_f64()..to.as_secs_f64(), bar_in_row(row)));
+        chart.bars(Color::Gray, 1.0, bars);
+    }
+
+    /// Draws the color of each interval. All bars of one color are drawn together, because each
+    /// call of `bars` adds one element to the SVG.
     fn draw_availability(&self, chart: &mut Chart, row: usize, colors: &[Option<Color>]) {
         for color in [Color::Teal, Color::Amber, Color::Red] {
             let intervals = (0..self.intervals).filter(|&at| colors[at] == Some(color));
@@ -183,7 +201,8 @@ impl<'a> Timeline<'a> {
             let first = self.interval_at(exchange.time.start);
             let last = self.interval_at(exchange.time.end);
             // A request that waits through a whole interval has not succeeded in it. Otherwise a
-            // node that stalls its clients, but answers in the end, would show no outage.
+            // node that stalls its clients, but answers in the end, would show no outage. The loop
+            // covers the intervals strictly between `first` and `last`, if there are any.
             for color in colors.iter_mut().take(last).skip(first + 1) {
                 mix(color, Color::Red);
             }
@@ -235,6 +254,8 @@ impl<'a> Timeline<'a> {
             let Some(&maximum) = latencies.last() else { continue };
             let median = latencies[latencies.len() / 2];
             let x = self.seconds_of(interval);
+            // A translucent bar reaches from the median up to the maximum, and a line marks the
+            // median.
             chart.bars(Color::Gray, 0.6, [(x.clone(), median..maximum)]);
             chart.line(Color::Blue, [(x.start, median), (x.end, median)]);
         }
@@ -251,7 +272,8 @@ fn mix(interval: &mut Option<Color>, request: Color) {
 /// A table with a row for each fault and a column for each node. `faults` must not be empty.
 fn fault_table(faults: &[InjectedFault]) -> String {
     let mut out = String::from("<table><tr><th>Fault</th><th>Start</th><th>Duration</th>");
-    // Every fault lists the same nodes in the same order, so the first one gives the headings.
+    // Every fault lists the same nodes in the same order, so the first one gives the headings. A
+    // large cluster would make the table too wide, so only its first nodes get a column.
     for node in faults[0].nodes.iter().take(LISTED_NODES_MAX) {
         _ = write!(out, "<th>{}</th>", escape(&node.node));
     }
@@ -265,7 +287,8 @@ fn fault_table(faults: &[InjectedFault]) -> String {
 fn write_fault_row(out: &mut String, fault: &InjectedFault) {
     let duration = fault.to.saturating_sub(fault.from);
     // A click shows the fault in the diagram, with a little of the time before and after it. The
-    // diagram's function `go` takes a start and a duration in nanoseconds.
+    // diagram's JavaScript function `go` takes a start and a duration in nanoseconds, and the link
+    // `#tools` scrolls to the diagram's toolbar.
     let margin = duration / 8;
     let start_nanos = fault.from.saturating_sub(margin).as_nanos();
     let duration_nanos = (duration + 2 * margin).as_nanos();
@@ -277,7 +300,8 @@ fn write_fault_row(out: &mut String, fault: &InjectedFault) {
         _ = write!(out, r#"<td class="count">{:.2} s</td>"#, time.as_secs_f64());
     }
     for node in fault.nodes.iter().take(LISTED_NODES_MAX) {
-        // This text has only counts and fixed words, so unlike the names it needs no escaping.
+        // The text is such as "38/40 reads, 0/4 writes", and is split into two lines to keep the
+        // column narrow. It has only counts and fixed words, so it needs no escaping.
         let reads_above_writes = node_requests(node).replace(", ", "\n");
         _ = write!(out, r#"<td class="count">{reads_above_writes}</td>"#);
     }

@@ -2,8 +2,9 @@
 //! down violates no consistency level, and would otherwise pass.
 //!
 //! Each request counts for several *parts* of the service: its node, its type, and reads or writes
-//! as a whole. After the load, [`super::phases`] sends requests until all parts work again. A part
-//! that has only failed by then makes the verdict unknown.
+//! as a whole. The *load* is the main phase of a run, in which clients send requests and faults
+//! occur. After it, [`super::phases`] sends requests until all parts work again, or until
+//! `--recovery-time` is over. A part that has only failed since the load makes the verdict unknown.
 //!
 //! A request counts at the time when it was sent, because one that was sent during a fault may fail
 //! long after it. All times are measured from the start of the run. The comparisons rely on `None`,
@@ -54,10 +55,12 @@ impl Findings {
     }
 }
 
+/// What the requests of a run have shown about each part of the service.
 #[derive(Default)]
 pub(super) struct Recovery {
+    /// The run waits only for the parts that have a record here.
     records: BTreeMap<Part, Record>,
-    /// When the first successful write was sent.
+    /// When the write that succeeded first was sent. It shows whether the faults had data to harm.
     first_write: Option<Duration>,
     /// When the last fault ended. It is zero if none has since the load began.
     pub(super) faults_ended: Duration,
@@ -81,7 +84,8 @@ impl Recovery {
         completion: &Completion,
         sent: Duration,
     ) {
-        // A compare-and-set that has found another value has stored nothing, and does not count.
+        // Only `Ok` shows that data was stored. A `Mismatch` is a compare-and-set that has found
+        // another value, and has stored nothing.
         if request.is_update && matches!(completion, Completion::Ok(_)) {
             self.first_write.get_or_insert(sent);
         }
@@ -90,8 +94,8 @@ impl Recovery {
         if request.is_query {
             self.record_part(Part::Reads, completion, sent);
         }
-        // A compare-and-set that finds another value shows that the node answers, but not that it
-        // can write.
+        // A mismatch shows that the node answers, so it is a success for the parts above. It does
+        // not show whether the node can write, so it is neither a success nor a failure of writes.
         let is_mismatch = matches!(completion, Completion::Mismatch { .. });
         if request.is_update && !is_mismatch {
             self.record_part(Part::Writes, completion, sent);
@@ -112,8 +116,12 @@ impl Recovery {
         }
     }
 
-    /// Whether a part works again. Any success after the load shows that. A success between the
-    /// last fault and the end of the load shows it too, unless a later request has failed.
+    /// Whether a part works again. It is meaningful only after the load.
+    ///
+    /// One success after the load is enough, even if other requests fail: a working program may
+    /// refuse single requests, such as a transaction with a conflict. An older success, between the
+    /// last fault and the end of the load, counts only if no later request has failed, because the
+    /// part may have broken since.
     fn works(&self, record: &Record) -> bool {
         let has_succeeded_after_load = record.success >= Some(self.load_ended);
         let has_succeeded_after_faults = record.success >= Some(self.faults_ended);
@@ -125,8 +133,8 @@ impl Recovery {
         self.records.get(&Part::Node(node)).is_none_or(|record| self.works(record))
     }
 
-    /// Whether every node is expected to work. In some programs only the leader serves. If two
-    /// nodes do, the program is not one of those.
+    /// Whether every node is expected to work. In some correct programs only the leader serves, and
+    /// the followers refuse all requests. Two working nodes show that this program is different.
     fn all_nodes_should_serve(&self) -> bool {
         let serving_nodes = self
             .records
@@ -145,7 +153,8 @@ impl Recovery {
         match part {
             // A node that has never served may be a follower that refuses all requests.
             Part::Node(_) => record.success.is_some() || self.all_nodes_should_serve(),
-            // A rare type may just not have come up again. It matters if it was failing.
+            // Requests are drawn at random, so a rare type may not have been sent since the faults.
+            // The run waits for a type only if its latest request has failed.
             Part::Type(_) => record.failure > record.success,
             Part::Reads | Part::Writes => true,
         }
@@ -184,8 +193,9 @@ impl Recovery {
         let had_faults = !self.faults_ended.is_zero();
         if had_faults && self.first_write > Some(self.faults_ended) {
             let sentence = "no write succeeded before the last fault ended, so the faults had no data to harm; raise --time-limit and --nemesis-interval";
-            // A write between the last fault and the end of the load makes this only a warning,
-            // which is lenient. A load without any successful write has tested nothing.
+            // A load that has written only after its faults has still tested the program without
+            // faults, and may pass with a warning. A load without any successful write has tested
+            // nothing.
             let load_wrote_nothing = self.first_write > Some(self.load_ended);
             if load_wrote_nothing {
                 findings.add_objection(sentence.to_owned());
@@ -197,6 +207,7 @@ impl Recovery {
     }
 }
 
+/// The sentence about a part that does not work. It names the part's last success, if it had one.
 fn describe_failing(part: &Part, record: &Record, names: &[String]) -> String {
     let what = match part {
         Part::Writes => "write".to_owned(),

@@ -11,6 +11,9 @@
 //! a server. Deadlines are on the [timeout clock](ProgramRun::timeout_clock), which leaves out
 //! waits for a CPU. The *handshake* is `init` and the workload's setup. The *final reads* ask the
 //! nodes for their data after all faults have ended.
+//!
+//! With `--bin`, each node is a program that takes the requests itself. With `--server`, each node
+//! is a server, and client processes pass the requests on to it; only then has `servers` entries.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -55,11 +58,14 @@ impl ProgramRun<'_> {
     /// [handshake](super::handshake), and stays out of the history.
     pub(super) fn send_request(&mut self, position: usize, mut request: Request) -> Step {
         let now = self.now();
+        // Callers send the workload's requests only to an endpoint that is ready.
         let is_startup = !self.can_send(position);
         let timeout = if is_startup { self.handshake_timeout() } else { self.program.timeout };
         let deadline = self.timeout_clock() + timeout;
         let node = self.clients.all[position].node;
-        // The client of a paused server keeps running, so no message shows this effect of a pause.
+        // The report says what a pause has delayed. With `--bin`, the request is counted as a
+        // message to a paused process. But the client process of a paused server keeps running, so
+        // its requests must be counted here.
         if !self.servers.is_empty()
             && let Some(fault_index) = self.nemesis.active_fault(FaultKind::Pause, node)
         {
@@ -82,7 +88,8 @@ impl ProgramRun<'_> {
         client.pending = Some(Pending { request, sent: now, deadline, is_startup });
         match body {
             Some(body) => self.send(from, from, Address::Node(node), &body),
-            // A request without a body concerns only the client, and succeeds at once.
+            // A request without a body concerns only the client, and succeeds at once. An example
+            // is `assign` in the workload `kafka`, which chooses the keys that the client polls.
             None => self.complete(position, Completion::Ok(value)),
         }
     }
@@ -118,9 +125,11 @@ impl ProgramRun<'_> {
         let node = client.node;
         let endpoint = client.endpoint;
         let is_update = client.has_pending_update();
-        // A node may forward a request, and let another node reply to the client.
+        // A node may forward a request, and let another node or a service reply to the client.
+        // Faults cannot hit a service, so its reply counts as one of the node that was asked.
         let sender = if let Address::Node(sender) = envelope.from { sender } else { node };
-        // The node that was asked is alive, whichever node has replied.
+        // `unanswered` marks a node as possibly hanging, from a timeout until its next reply. The
+        // node that was asked is alive, whichever node has replied.
         self.nodes[node].unanswered = None;
         let completion = self.interpret(position, &reply).map_err(|problem| {
             // A reply of a service has no `endpoint`. The process that was asked has then forwarded
@@ -133,11 +142,14 @@ impl ProgramRun<'_> {
         }
         let is_acknowledgement = is_update && matches!(completion, Completion::Ok(_));
         self.complete(position, completion)?;
-        // What the node printed after this reply has not been routed yet. A fault that starts now
-        // catches a node that acknowledges before it replicates.
+        // Some faults wait for the acknowledgement of a write, and start here. What the node
+        // printed after this reply has not been routed yet, so such a fault catches a node that
+        // acknowledges before it replicates.
         if is_acknowledgement {
+            // This starts a fault that aims at the acknowledging node.
             self.on_acknowledgement(sender)?;
-            // A power loss of all nodes waits for the same moment.
+            // A power loss of all servers waits for an acknowledgement too, to find unsynced data.
+            // The closure accepts any waiting fault with that aim.
             self.trigger_fault(&Aim::All, sender, |_| true)?;
         }
         Ok(())
@@ -195,6 +207,7 @@ impl ProgramRun<'_> {
         if reply_type.strip_suffix("_ok") != Some(asked) {
             return Err(format!("answered {asked} with a \"type\" other than {asked}_ok or error"));
         }
+        // A reply in the handshake has no result for the workload to read.
         if pending.is_startup {
             return Ok(Completion::Ok(Value::Null));
         }
@@ -209,7 +222,7 @@ impl ProgramRun<'_> {
     /// Like [`ProgramRun::interpret`], for a reply of the type `error`.
     fn interpret_error(&self, request: &Request, body: &Object<'_>) -> Result<Completion, String> {
         let asked = request.kind;
-        // Go's library leaves out the code 0, a timeout.
+        // A missing code means 0, a timeout, because Maelstrom's Go library leaves out that code.
         let code = match body.raw("code") {
             None | Some("null") => 0,
             Some(_) => body.get("code").ok_or(format!(
@@ -225,8 +238,10 @@ impl ProgramRun<'_> {
             // a set or a counter, which always exists, so for that read the code is a failure.
             ("read", NO_SUCH_KEY) if request.key.is_some() => Completion::Ok(Value::Null),
             ("cas", NO_SUCH_KEY | PRECONDITION_FAILED) => {
+                // The refusal is a result too: it shows that the key was absent, or had another
+                // value. That observation goes to the checker only for a linearizable register,
+                // because only linearizability says what a failed comparison may see.
                 let observation = if code == NO_SUCH_KEY { "absent" } else { "mismatch" };
-                // Only linearizability says what a failed comparison may see.
                 let is_judged = self.program.workload.is_linearizable_register();
                 let refusal = if is_judged { Some(observation) } else { None };
                 Completion::Mismatch { error, refusal }
@@ -253,6 +268,8 @@ impl ProgramRun<'_> {
                 self.recovery.record(node, &request, &completion, sent);
             }
         }
+        // A test of servers passes only if some operations on the same data have overlapped in
+        // time, since otherwise it has not tested concurrency.
         let accesses_data = request.is_update || request.is_query;
         if completion.has_result() && accesses_data && self.needs_overlap() {
             self.overlaps.record(self.endpoint_of_client(position), &request, sent, now);
@@ -269,6 +286,8 @@ impl ProgramRun<'_> {
         if matches!(completion, Completion::Unknown(_)) {
             self.start_new_session(position);
         }
+        // The reads after the load take their result from `answer`, and repeat the request in
+        // `failed`. Neither field may keep the outcome of an earlier request.
         let client = &mut self.clients.all[position];
         client.failed = None;
         client.answer = None;
@@ -281,9 +300,9 @@ impl ProgramRun<'_> {
             Completion::Mismatch { .. } => {}
         }
 
-        // Only the clients of the load wait among the idle ones. The positions before them belong
-        // to the nodes' own clients, and those after them to the clients that only read during
-        // faults.
+        // `clients.all` has three groups: one *own client* for each node, which sends the handshake
+        // and the final reads; the clients of the load; and the *readers*, which only read during
+        // faults. The load draws its senders from `idle`, so only its own group is put there.
         let is_load_client = (self.nodes.len()..self.clients.readers.start).contains(&position);
         if !is_load_client {
             return Ok(());
@@ -305,8 +324,8 @@ impl ProgramRun<'_> {
         self.workload.forget(position);
     }
 
-    /// Notes a completed request for the report's rows of the faults, and in the ledger, against
-    /// which the final reads are compared.
+    /// Notes a completed request in two places. The report uses `exchanges` to count the requests
+    /// during each fault. The *ledger* keeps the writes that the final reads must show.
     fn record_exchange(
         &mut self,
         position: usize,
@@ -328,6 +347,7 @@ impl ProgramRun<'_> {
         });
         let result = match completion {
             Completion::Ok(value) => Some(value),
+            // It may have taken effect, so the ledger gets it too, without a result.
             Completion::Unknown(_) => None,
             // It has had no effect, so no read can show it.
             Completion::Mismatch { .. } | Completion::Failed(_) => return,
@@ -348,18 +368,20 @@ impl ProgramRun<'_> {
             }
             // The handshake is not in the history, and starts again with the next process.
             client.pending.take_if(|pending| pending.is_startup);
-            // With `--bin`, an endpoint is a node, and the node's own client has the node's
-            // position.
-            let is_own_client = position == endpoint;
             if client.pending.is_some() {
                 interrupted += 1;
+                // The unknown outcome also starts a new session.
                 self.complete(position, Completion::Unknown(reason.into()))?;
-            } else if is_own_client || !self.servers.is_empty() {
-                // A session lives in its client's process. Under the old name, the next process
-                // would be expected to have seen all that this one saw. With `--server`, that
-                // applies to every client of the killed process. With `--bin`, the clients outlive
-                // their node, and only the node's own client, which sends the handshake, starts
-                // afresh.
+                continue;
+            }
+            // With `--server`, a client's session has lived in the killed process. Under the old
+            // name, the next process would be expected to have seen all that this one saw.
+            let has_lost_session = !self.servers.is_empty();
+            // With `--bin`, the endpoint is a node, and the sessions outlive it. Only the node's
+            // own client, which has the node's position, starts again: like the first process, the
+            // next one gets `init` from a new client, with the `msg_id` 1.
+            let is_own_client = position == endpoint;
+            if has_lost_session || is_own_client {
                 self.start_new_session(position);
             }
         }
@@ -369,6 +391,8 @@ impl ProgramRun<'_> {
     /// Ends the requests whose deadline has passed. `clock` is the time on the timeout clock.
     pub(super) fn expire_requests(&mut self, clock: Duration) -> Step {
         for position in 0..self.clients.all.len() {
+            // Two kinds of requests may get more time first: that of a reader during a fault,
+            // because a new client process might not start then, and that of a starting node.
             self.extend_readers_deadline(position, clock);
             self.allow_for_slow_start(position, clock);
             let pending = self.clients.all[position].pending.as_ref();
@@ -424,7 +448,8 @@ impl ProgramRun<'_> {
             let request = UnansweredRequest { sent: pending.sent, body };
             self.endpoint_mut(endpoint).unanswered = Some(request);
         }
-        // Faults excuse a missing reply to an operation, but not one to the handshake.
+        // Faults excuse a missing reply to an operation, but not one to the handshake. Only a node
+        // of `--bin` can be blamed here, because a client process was replaced above.
         if !is_ready {
             return Err(self.blame_for_hang(endpoint));
         }

@@ -1,7 +1,8 @@
 //! Starts a server again as the user `nobody` if it refuses to run as root, as PostgreSQL does.
 //!
 //! Tests in containers often run as root. No exit status stands for this refusal, so it is
-//! recognized by the last lines of the server's log. A wrong guess costs one more start.
+//! recognized by the last lines of the server's log. A wrong guess only costs one more start: if
+//! the server exits as `nobody` too, that exit is reported as usual.
 
 use anyhow::Context;
 use synod_rig::host::{NOBODY, User};
@@ -23,10 +24,12 @@ fn refuses_root(line: &str) -> bool {
 }
 
 impl ProgramRun<'_> {
-    /// Prepares another first start of a server that has exited because it refuses root. Returns
-    /// whether it did.
+    /// Handles a server that has just exited. If the reason seems to be that it refuses root, this
+    /// prepares its next start as `nobody` and returns `true`. The caller then excuses the exit,
+    /// and restarts the server.
     pub(super) fn retry_without_root(&mut self, node: usize) -> Step<bool> {
-        // A node that runs as `nobody` already gets no further try.
+        // A server inherits the user of this process, unless an earlier retry has changed its user.
+        // So each server gets at most one retry.
         let is_root = rustix::process::geteuid().is_root()
             && self.switch.machines.user(node) == User::Unchanged;
         let has_complained = self.servers[node].log.tail.iter().any(|line| refuses_root(line));
@@ -37,11 +40,13 @@ impl ProgramRun<'_> {
         let note = "refuses root, and is restarted as the user nobody";
         self.events.mark(Kind::Note, Some(node), self.now(), note);
         self.switch.machines.set_user(node, User::Nobody);
-        // The next start must be a first start too, without the leftovers of this one.
+        // The failed start may have left files that belong to root, or that are only half written.
         self.erase_files(node)?;
-        // Only a run without namespaces has to hand over the directory. In a user namespace,
-        // `nobody` owns the files of the real user already.
-        if self.program.namespace_error.is_some() {
+        // `nobody` must be able to write in the node's directory. A server normally runs in a Linux
+        // user namespace, in which `nobody` owns the files of the real user already. Where the
+        // system forbids namespaces, the directory must really change its owner.
+        let lacks_namespaces = self.program.namespace_error.is_some();
+        if lacks_namespaces {
             std::os::unix::fs::chown(&self.nodes[node].directory, Some(NOBODY), Some(NOBODY))
                 .context("cannot give a node's directory to the user nobody")?;
         }

@@ -8,7 +8,12 @@
 //! memory, ends the run with a verdict against its sender.
 //!
 //! An *endpoint* is a process that gets requests: a node, or with `--server` one of the extra
-//! client processes of a node. The *page* is `run.html`, which draws the messages.
+//! client processes of a node. A *service* is a store or timestamp oracle that the test provides to
+//! the nodes, such as `lin-kv`. The *page* is `run.html`, which draws the messages.
+//!
+//! A message's envelope has two senders. `from` is the real one, and `src` is the one that the
+//! message names and that gets the reply. They differ if a node forwards a client's request. A
+//! *link* joins two different nodes, and network faults hit only the messages on links.
 
 use std::io::Write;
 use std::time::Duration;
@@ -35,7 +40,7 @@ struct AddressedMessage<'line> {
     body: &'line str,
 }
 
-/// An address as it is written in messages.
+/// An address as it is written in messages. It can be printed without allocating a string.
 enum Name<'a> {
     Fixed(&'a str),
     Client(u64),
@@ -61,7 +66,8 @@ impl<'a> ProgramRun<'a> {
             line.extend_from_slice(next);
             self.route(endpoint, &line)?;
         }
-        // The last line is kept for verdicts and warnings, which quote it.
+        // The last line is kept for verdicts and warnings, which quote it. `line` is empty if there
+        // was no new line, and the earlier one then stays.
         if !line.is_empty() {
             self.endpoint_mut(endpoint).last_line = line;
         }
@@ -84,6 +90,7 @@ impl<'a> ProgramRun<'a> {
         if !matches!(dest, Address::Client(_)) {
             sender.activity += 1;
         }
+        // The steps below concern only messages to nodes.
         let Address::Node(peer) = dest else {
             return self.send_printed(endpoint, src, dest, body);
         };
@@ -99,6 +106,8 @@ impl<'a> ProgramRun<'a> {
             }
         }
         self.send_printed(endpoint, src, dest, body)?;
+        // A `mid-write` fault, in contrast, starts after the message is sent. It wants the moment
+        // when one peer has been sent a write and the others have not.
         self.on_send_to_peer(node)
     }
 
@@ -133,7 +142,8 @@ impl<'a> ProgramRun<'a> {
         Ok(Some(AddressedMessage { src, dest, body: message.body }))
     }
 
-    /// Ends the run with a failure of this `class`, and quotes the start of the line.
+    /// Ends the run with a failure of this `class`, such as "flood", and quotes the start of the
+    /// line. `what` continues a sentence that starts with the node's name.
     fn refuse_line(&self, endpoint: usize, line: &[u8], class: &'static str, what: &str) -> Stop {
         let start = &line[..line.len().min(QUOTED_LINE_BYTES)];
         let start = String::from_utf8_lossy(start.trim_ascii_end());
@@ -141,6 +151,8 @@ impl<'a> ProgramRun<'a> {
     }
 
     /// Resolves the name of a node, of a service, or of a client that has existed in this run.
+    /// Clients are numbered in sequence. A name that its client has given up is still accepted,
+    /// because a correct node may reply late.
     fn known_address(&self, name: &str) -> Option<Address> {
         match self.network.address(name)? {
             Address::Client(number) if number >= self.clients.next_number => None,
@@ -148,14 +160,14 @@ impl<'a> ProgramRun<'a> {
         }
     }
 
-    /// Puts a message into the network. `from` is the real sender, which decides the link and its
-    /// faults; `src` is the sender that the message names.
+    /// Puts a message of a client or service into the network.
     pub(super) fn send(&mut self, from: Address, src: Address, dest: Address, body: &str) -> Step {
         let (envelope, delay) = self.network.admit(from, src, dest, self.now());
         self.transmit(envelope, delay, body)
     }
 
-    /// Like [`ProgramRun::send`], for a message that an endpoint has printed.
+    /// Like [`ProgramRun::send`], for a message that an endpoint has printed. The envelope names
+    /// that endpoint, so that it can be blamed for a bad reply.
     fn send_printed(&mut self, endpoint: usize, src: Address, dest: Address, body: &str) -> Step {
         let from = Address::Node(self.node_of_endpoint(endpoint));
         let (envelope, delay) = self.network.admit(from, src, dest, self.now());
@@ -168,13 +180,16 @@ impl<'a> ProgramRun<'a> {
         if self.program.args.log_net_send {
             print_log(now, format_args!("send {} → {} {body}", self.name(src), self.name(dest)));
         }
+        // Loss, duplicate and reorder faults apply now. Partitions and nodes that are down apply at
+        // the delivery, so that they also hit the messages that are in flight when they start.
         if let Some((from, to)) = envelope.link() {
             let Some(disturbance) = self.nemesis.disturb(&mut envelope, from, to) else {
                 self.show_on_page(&envelope, body, now, Some("loss"));
                 return Ok(());
             };
             if let Some(later) = disturbance.duplicate_delay {
-                // Only the original counts as held by a reorder fault.
+                // `held_by` names the reorder fault that delays the original. The duplicate does
+                // not get that delay, and must not be counted as reordered.
                 self.network.delay(Envelope { held_by: None, ..envelope }, body, delay + later);
             }
             delay += disturbance.extra_delay;
@@ -215,11 +230,13 @@ impl<'a> ProgramRun<'a> {
         let src = self.name(envelope.src);
         let dest = self.name(envelope.dest);
         let process = self.endpoint_mut(self.receiving_endpoint(envelope, node));
-        // A starting node gets `init` at once, but the messages of its peers wait.
+        // A starting node gets `init` at once. The messages of its peers wait in `held_from_peers`,
+        // because few programs expect one before `init`.
         let queue = match &mut process.held_from_peers {
             Some(held) if envelope.link().is_some() => held,
             _ => &mut process.backlog,
         };
+        // Writing to memory cannot fail.
         _ = writeln!(queue, r#"{{"id":{id},"src":"{src}","dest":"{dest}","body":{body}}}"#);
     }
 
@@ -244,7 +261,8 @@ impl<'a> ProgramRun<'a> {
             );
             return Err(self.blame(caller, "flood", &what));
         }
-        // Replies are larger than requests, so the backlog can grow a lot within one turn.
+        // The event loop checks the backlog only after it has routed all new lines. That could be
+        // too late here, because each short read may fetch a large value.
         self.check_backlog(now)?;
         self.send(envelope.dest, envelope.dest, envelope.src, &reply)
     }
@@ -252,13 +270,15 @@ impl<'a> ProgramRun<'a> {
     /// The process that gets a message to a node: for a request, the process of its client.
     fn receiving_endpoint(&self, envelope: &Envelope, node: usize) -> usize {
         let Address::Client(number) = envelope.from else { return node };
-        // A request has no latency, so its client still has the name under which it has sent it.
+        // The lookup always succeeds: a request has no latency, so its client still has the name
+        // under which it has sent it.
         self.clients.by_number.get(&number).map_or(node, |&client| self.endpoint_of_client(client))
     }
 
     /// Why a message cannot be delivered now; `None` if it can. It also counts the message among
     /// the effects of the fault that is in its way.
     fn drop_reason(&mut self, envelope: &Envelope, now: Duration) -> Option<&'static str> {
+        // No fault hits a client or a service.
         let Address::Node(to) = envelope.dest else { return None };
         if let Some(link) = envelope.link()
             && !self.nemesis.passes(envelope, link, now)
@@ -275,8 +295,9 @@ impl<'a> ProgramRun<'a> {
         if node.paused {
             let queued_bytes = node.queued_bytes();
             self.nemesis.count_message(FaultKind::Pause, to);
-            // The senders are not to blame for this backlog, so it must stay below the limit for
-            // floods. Even if all nodes are paused, their shares add up to only half of that limit.
+            // Messages to a paused node wait in its queue. The senders are not to blame for that
+            // backlog, so messages are dropped before `check_backlog` would report a flood. Even if
+            // all nodes are paused, their shares add up to only half of its limit.
             let share_of_backlog = BACKLOG_BYTES_MAX / 2 / self.nodes.len();
             if queued_bytes > share_of_backlog {
                 return Some("the paused node's input is full");
@@ -320,6 +341,7 @@ impl<'a> ProgramRun<'a> {
         Err(self.blame(sender, "flood", &format!("{what}{}", node.quote_last_line())))
     }
 
+    /// The node with the highest `measure`. A run has at least one node, so there always is one.
     fn node_with_most(&self, measure: fn(&NodeProcess) -> u64) -> usize {
         (0..self.nodes.len()).max_by_key(|&node| measure(&self.nodes[node])).unwrap_or(0)
     }

@@ -8,6 +8,11 @@
 //! client processes of a node. All times are measured from the start of the run. The *page* is
 //! `run.html`, which shows the run's events. A *trial* is the input of one run: its seed, its
 //! schedule of faults, its time limit and its directory.
+//!
+//! With `--bin`, each node is a program that exchanges the JSON messages of Maelstrom's protocol
+//! through its standard input and output. With `--server`, each node is a server that uses the
+//! network, and only its client processes speak that protocol. The *server file* has the commands
+//! that start both.
 
 use std::io::{ErrorKind, Write};
 use std::time::{Duration, Instant};
@@ -104,7 +109,9 @@ pub(super) struct ProgramRun<'a> {
     /// The record of the writes that must still be there when the nodes are read at the end of the
     /// run, if the workload keeps one.
     pub(super) ledger: Option<Box<dyn Ledger>>,
+    /// The faults: those that are planned, and those that have started.
     pub(super) nemesis: Nemesis,
+    /// The record of the clients' operations, which the checker judges.
     pub(super) history: History,
     /// The events for the page.
     pub(super) events: EventLog,
@@ -112,12 +119,15 @@ pub(super) struct ProgramRun<'a> {
     /// Chooses when the load sends a request, and by which client.
     pub(super) rng: Rng,
     pub(super) phase: Phase,
+    /// Which node seems to be the leader. It is kept up only if `tracks_leader` is set.
     pub(super) leaders: Leaders,
+    /// Whether reads, writes and nodes work again after the last fault.
     pub(super) recovery: Recovery,
     /// The servers' wall clocks, in a run with `clock` faults.
     pub(super) clocks: Option<Clocks>,
-    /// The `startup-power` faults that wait for their moment.
+    /// The `startup-power` faults that have yet to cut a node's power during its first start.
     pub(super) startup_losses: Vec<StartupLoss>,
+    /// The operations that were concurrent. A test of servers without any does not pass.
     pub(super) overlaps: Overlaps,
     /// A replica that was still changing when the wait for convergence ended.
     pub(super) catching_up: Option<usize>,
@@ -128,6 +138,7 @@ pub(super) struct ProgramRun<'a> {
     pub(super) poll: Poll,
     /// Whether a scheduled fault needs to know the leader. Only then is every message inspected.
     pub(super) tracks_leader: bool,
+    /// The stores that the test provides to the nodes, such as `lin-kv`.
     pub(super) services: Services,
     start: Instant,
     /// The buffer for the results of `poll`.
@@ -140,6 +151,7 @@ pub(super) struct ProgramRun<'a> {
 impl<'a> ProgramRun<'a> {
     /// Creates the directories, logs and network of a trial. No node runs yet.
     pub(super) fn new(program: &'a Program, trial: &'a Trial) -> anyhow::Result<ProgramRun<'a>> {
+        // The schedule of faults is drawn from the same seed. A fork does not repeat its numbers.
         let mut rng = Rng::new(trial.seed).fork();
         let mut events = EventLog::default();
         // The rows of the page are numbered in the order of their creation. Other modules rely on
@@ -167,7 +179,8 @@ impl<'a> ProgramRun<'a> {
         let tracks_leader = faults
             .iter()
             .any(|fault| fault.kind == FaultKind::Leader || fault.aim == Aim::NewLeader);
-        // Each part gets its own generator, so that its draws do not shift those of the others.
+        // Each part gets its own fork of `rng`, so that its draws do not shift those of the others.
+        // Reordering the forks would change what every seed produces.
         Ok(ProgramRun {
             program,
             trial,
@@ -238,9 +251,10 @@ impl<'a> ProgramRun<'a> {
         self.send_init(node)
     }
 
-    /// Kills a node, and keeps the rest of its logs.
+    /// Kills all processes of a node: its server, the commands of faults on it, and its endpoints.
     pub(super) fn stop_node(&mut self, node: usize) -> anyhow::Result<()> {
-        // The processes are killed even if a log cannot be written.
+        // The logs are read first, because a kill discards the pipes. An error is returned only at
+        // the end, so that the processes are killed even if a log cannot be written.
         let result = self.finish_logs(node);
         if let Some(server) = self.servers.get_mut(node) {
             server.kill();
@@ -254,6 +268,7 @@ impl<'a> ProgramRun<'a> {
 
     /// Reads a node's logs now, including a last line without a newline.
     pub(super) fn finish_logs(&mut self, node: usize) -> anyhow::Result<()> {
+        // Only a pipe that is marked is read, and the last output may not have been polled yet.
         for endpoint in self.endpoints_of_node(node) {
             self.endpoint_mut(endpoint).mark_ready(Channel::Stderr);
         }
@@ -264,7 +279,8 @@ impl<'a> ProgramRun<'a> {
         self.read_log(node, 0)
     }
 
-    /// Waits for something to happen, at most until `wake` or the next tick, and handles it.
+    /// Waits for something to happen, at most until `wake` or the next tick, and handles it. With
+    /// `Duration::MAX` as `wake`, only the tick limits the wait.
     pub(super) fn turn(&mut self, wake: Duration) -> Step {
         if interrupted() {
             return Err(anyhow!("interrupted").into());
@@ -306,6 +322,7 @@ impl<'a> ProgramRun<'a> {
 
     /// Sleeps until a pipe is ready, a delivery or tick is due, or `wake`. Marks the ready pipes.
     fn poll_until(&mut self, wake: Duration) -> Step {
+        // With output left to read, the poll only collects new events, and does not sleep.
         let wait = if self.has_unread_output() {
             Duration::ZERO
         } else {
@@ -322,6 +339,7 @@ impl<'a> ProgramRun<'a> {
         }
         for event in &self.poll_events {
             match Channel::from_token(event.token()) {
+                // A *cable* is the network interface of a server's host, or of the clients' host.
                 (host, Channel::Cable) => self.switch.readable[host] = true,
                 (node, Channel::ServerLog) => self.servers[node].mark_readable(),
                 // `endpoint_mut` would borrow `poll_events` too.
@@ -344,6 +362,8 @@ impl<'a> ProgramRun<'a> {
 
     /// Handles what no pipe announces: exits of processes, timeouts, and faults that are due.
     fn tick(&mut self, now: Duration) -> Step {
+        // The waits for a CPU are measured first, because the timeouts below leave them out. Exits
+        // come before timeouts, so that a node that has crashed is not reported as hanging.
         self.sample_cpu_wait(now);
         self.cut_power_at_startup()?;
         for node in 0..self.nodes.len() {
@@ -355,6 +375,7 @@ impl<'a> ProgramRun<'a> {
             if let Some(how) = self.nodes[node].poll_exit() {
                 self.on_node_exit(node, &how)?;
             }
+            // The *setup* is the workload's request after `init`, such as a broadcast topology.
             if self.is_setup_due(node) {
                 self.send_setup(node)?;
             }
@@ -363,15 +384,17 @@ impl<'a> ProgramRun<'a> {
             self.supervise_extra_clients(file)?;
         }
         self.decay_activity(now);
-        // The leader among Maelstrom's nodes is recognized by its messages, when they are routed.
-        // The packets of servers show it only by their number.
+        // With `--bin`, a new leader is recognized by its messages, when they are routed. The
+        // packets of servers cannot be interpreted, so here the busiest server is taken for it.
         if self.tracks_leader && !self.servers.is_empty() {
             self.detect_new_leader_among_servers()?;
         }
-        // This is the timeout clock as it was before this turn read the replies.
+        // `timeout_clock` would include the time since this turn read the replies. A reply that has
+        // arrived in that time is still unread, and must not time out.
         let clock = now.saturating_sub(self.cpu_wait.total());
         self.expire_requests(clock)?;
         self.advance_faults(now)?;
+        // The *readers* are clients that only read, and only while a fault is active.
         self.advance_readers(now)
     }
 
@@ -382,8 +405,8 @@ impl<'a> ProgramRun<'a> {
         self.cpu_wait.sample(now, endpoints.chain(servers));
     }
 
-    /// Halves the nodes' activity once a second. Faults aim at the node that is the busiest now, so
-    /// old messages must count less.
+    /// Halves each node's *activity*, its count of sent messages, once a second. Faults aim at the
+    /// node that is the busiest now, so old messages must count less.
     fn decay_activity(&mut self, now: Duration) {
         if now < self.next_decay {
             return;
@@ -403,7 +426,8 @@ impl<'a> ProgramRun<'a> {
         // The event for that output may not have been polled yet, so the read is forced.
         self.nodes[node].mark_ready(Channel::Stdout);
         self.read_messages(node)?;
-        // A program is right to stop when its disk fails. It is restarted when the fault ends.
+        // A program is right to stop when its disk fails. `kill_node` marks it as down and ends its
+        // requests, and it is restarted when the fault ends.
         if self.had_disk_error(node) {
             self.kill_node(node)?;
             return Ok(());
@@ -427,7 +451,8 @@ impl<'a> ProgramRun<'a> {
         let Some(file) = &program.server else { return self.nodes[node].read_log(limit, show) };
 
         // With `--server` the node has the server's log, and one for each client process. Only the
-        // server is under test, so `fatal-log` applies only to its log.
+        // server is under test, so the server file's pattern `fatal-log` applies only to its log.
+        // A fatal line is handled after the reads, because `show` borrows a part of `self`.
         let mut fatal_line = None;
         self.servers[node].read_log(file, limit, |line| {
             if fatal_line.is_none() && file.is_fatal(line) {
@@ -454,7 +479,7 @@ impl<'a> ProgramRun<'a> {
 /// Creates a node's directory and log, and its disk if the trial has disk faults.
 fn create_node(program: &Program, trial: &Trial, name: &str) -> anyhow::Result<NodeProcess> {
     let run = &trial.directory;
-    // A server has the log with the node's plain name.
+    // With `--server`, this process is only a client, and `n1.log` belongs to the server.
     let log_name = if program.server.is_some() { format!("{name}.client") } else { name.into() };
     let mut node = NodeProcess::create(name, Log::create(&log_name, run)?, run)?;
     if trial.schedule.0.iter().any(|fault| fault.kind.is_of_disk()) {

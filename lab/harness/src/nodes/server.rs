@@ -1,9 +1,14 @@
 //! The server of one node: its process, its log, and the signs that it is ready.
 //! [`super::supervision`] starts it and restarts it.
 //!
-//! The server is the shell that runs `start` of the server file, with all its descendants. It is
-//! *ready* when all signs that the file names are there: `ready-log`, `ready-port` and
-//! `ready-command`. It *serves* once its client has then answered `init` and the workload's setup.
+//! The *server file* is the YAML file of `--server`. The server is the shell that runs that file's
+//! command `start`, with all its descendants. It is *ready* when all signs that the file names are
+//! there: a text in the log (`ready-log`), a listening port (`ready-port`), and the success of a
+//! command (`ready-command`).
+//!
+//! The test sends its requests to a *client*, a program of the user that talks to the server. The
+//! server *serves* once that client has answered the first requests: `init` and the workload's
+//! setup. All times are measured from the start of the run.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -21,7 +26,8 @@ use super::node::{describe_exit, spawn};
 use super::output::{Lines, Log};
 use super::server_file::ServerFile;
 
-/// What a shell prints when its child dies of an error of its own.
+/// What a shell prints when its child dies of a signal that shows a bug, such as SIGSEGV. `Killed`
+/// and `Terminated` are left out, because those signals come from outside the process.
 const SIGNAL_REPORTS: [&str; 5] = [
     "Segmentation fault",
     "Aborted",
@@ -41,22 +47,24 @@ struct Running {
     output: Lines,
     /// It has printed the text of `ready-log`.
     has_logged_ready: bool,
-    /// The last run of `ready-command`.
+    /// The last run of `ready-command`; `None` before the first.
     probe: Option<Process>,
 }
 
 /// A server across its restarts.
 pub(super) struct Server {
     pub(super) log: Log,
-    /// The earliest time for the next step of its start.
+    /// The earliest time for the next step of its start: a restart, or a check whether it is ready.
     pub(super) next_attempt: Duration,
     /// The time from which its `--init-timeout` counts: the last time that it served, or that a
-    /// fault was active. It is on the timeout clock, which leaves out waits for a CPU.
+    /// fault was active, which may deny it a quorum. It is on the timeout clock, which leaves out
+    /// waits for a CPU.
     pub(super) unready_since: Duration,
     /// Why it does not serve, as a sentence such as "it exited with status 1".
     pub(super) unready_reason: String,
-    /// The exits that count towards giving it up: those outside the load, and those after its data
-    /// was damaged.
+    /// The exits that count towards abandoning it. An exit before or after the load counts, because
+    /// the run then waits for the server. So does any exit after a fault has damaged its data,
+    /// because it may then never start again.
     pub(super) counted_exits: u32,
     /// The run continues without it.
     pub(super) is_abandoned: bool,
@@ -66,10 +74,13 @@ pub(super) struct Server {
     pub(super) client_last_words: String,
     /// A client has completed `init` and the workload's setup since the server last started.
     pub(super) has_served: bool,
-    /// When one of its clients last completed `init`.
+    /// When one of its clients last completed `init`. A recent time shows that a client that hangs
+    /// could be replaced by a new one.
     pub(super) last_init: Duration,
-    /// How many errors its disk had returned when the server last started.
+    /// How many injected errors its disk had returned when the server last started. Only a further
+    /// error excuses a fatal line in its log.
     pub(super) disk_errors_at_start: u64,
+    /// `None` while the server is down.
     running: Option<Running>,
 }
 
@@ -92,7 +103,8 @@ impl Server {
         })
     }
 
-    /// Spawns the server. The event loop gets the events of its output under `token`.
+    /// Spawns the server. The event loop gets the events of its output under `token`. With a
+    /// `disk`, the server is subject to disk faults.
     pub(super) fn start(
         &mut self,
         mut command: Command,
@@ -150,6 +162,8 @@ impl Server {
     /// the signal if `start` is a pipeline, such as `server | tee log`.
     pub(super) fn reported_signal(&self) -> Option<&'static str> {
         for line in self.log.tail.iter().rev().take(SIGNAL_REPORT_LINES) {
+            // The report must be the whole line, or a server's own "Aborted transaction 7" would
+            // count as a crash.
             let line = line.trim_end_matches(" (core dumped)");
             if let Some(report) = SIGNAL_REPORTS.into_iter().find(|report| *report == line) {
                 return Some(report);
@@ -165,12 +179,13 @@ impl Server {
         }
     }
 
-    /// Whether there is output left for which no further event will come.
+    /// Whether output may be left in the pipe. Events are edge-triggered, so none will announce it.
     pub(super) fn has_output(&self) -> bool {
         self.running.as_ref().is_some_and(|running| running.output.readable)
     }
 
-    /// Copies new output to the log, as [`Log::read`] does, and watches it for `ready-log`.
+    /// Copies new output to the log, as [`Log::read`] does, and watches it for `ready-log`. `each`
+    /// gets every line, and an unfinished line too if it is longer than `limit` bytes.
     pub(super) fn read_log(
         &mut self,
         file: &ServerFile,
@@ -187,8 +202,8 @@ impl Server {
     }
 
     /// Describes the first sign of readiness that is missing; `None` if the server is ready.
-    /// `probe` is `ready-command`, which is repeated until it succeeds. It is tried last, because
-    /// it costs a process.
+    /// `probe` is `ready-command`, if the file has one. It is tried last, because it costs a
+    /// process. Call this repeatedly, and only while the server runs.
     pub(super) fn missing_sign(
         &mut self,
         file: &ServerFile,
@@ -210,12 +225,14 @@ impl Server {
         }
         let Some(mut probe) = probe else { return Ok(None) };
         let log = self.log.path.with_extension("ready.log");
-        // The command runs in the background, so its result is seen by a later call.
+        // The command runs in the background, because it must not block the event loop. So its
+        // result is seen by a later call, which starts the command again if it has failed.
         let needs_new_probe = match &mut running.probe {
             None => true,
             Some(last) => match last.exit_status() {
                 Some(status) if status.success() => return Ok(None),
-                Some(_) => true,
+                Some(_failure) => true,
+                // It is still running.
                 None => false,
             },
         };
@@ -227,14 +244,16 @@ impl Server {
 }
 
 /// Whether a TCP socket listens at this address, or at all addresses, in the network of the process
-/// `pid`. The test is outside that network and cannot connect, so it reads the kernel's tables.
+/// `pid`. The test cannot connect into a server's network namespace, so it reads the kernel's
+/// tables. A socket on 127.0.0.1 does not count, because the peers call the node's own address.
 fn listens(pid: u32, address: Ipv4Addr, port: u16) -> bool {
     let endings = [address, Ipv4Addr::UNSPECIFIED].map(|address| table_entry(address, port));
     for table in ["tcp", "tcp6"] {
         // A table is missing on a system without IPv6, or if the process has just exited.
         let sockets = fs::read_to_string(format!("/proc/{pid}/net/{table}")).unwrap_or_default();
         for local in sockets.lines().filter_map(listening_address) {
-            // An IPv6 socket that takes IPv4 connections ends with the same digits.
+            // Only the end is compared, because an IPv6 socket may take IPv4 connections. Its
+            // address is then `::` or such as `::ffff:10.0.0.1`, and ends with the same digits.
             if endings.iter().any(|ending| local.ends_with(ending)) {
                 return true;
             }
@@ -251,6 +270,7 @@ fn table_entry(address: Ipv4Addr, port: u16) -> String {
 
 /// The local address in a line of `/proc/net/tcp`, if that socket listens.
 fn listening_address(line: &str) -> Option<&str> {
+    // The fourth column is the socket's state, and this is the kernel's code for `TCP_LISTEN`.
     const LISTEN: &str = "0A";
     let columns: Vec<&str> = line.split_whitespace().collect();
     match columns[..] {

@@ -26,12 +26,14 @@ const SERVER_FILE_BYTES_MAX: u64 = 64 << 10;
 /// The most nodes of `synod test --server`.
 pub(super) const SERVERS_MAX: usize = 100;
 
+/// The contents of a server file. Each field but `directory` is a key, with `-` in place of `_`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct ServerFile {
     /// The shell command that runs one node in the foreground.
     pub(super) start: String,
-    /// The shell command that runs one client process.
+    /// The shell command that runs one client process: a program that takes the test's requests,
+    /// and passes them on to the server.
     pub(super) client: String,
     /// The node is ready when it listens on this TCP port. All given `ready-` keys must hold.
     pub(super) ready_port: Option<NonZeroU16>,
@@ -39,23 +41,27 @@ pub(super) struct ServerFile {
     pub(super) ready_log: Option<String>,
     /// The node is ready when this shell command succeeds.
     pub(super) ready_command: Option<String>,
-    /// The form of one node's entry in `$PEERS`, such as `$NODE=$ADDRESS:7000`.
+    /// The form of one node's entry in `$PEERS`, the environment variable that lists all nodes for
+    /// the commands. An example is `$NODE=$ADDRESS:7000`; the default is `$ADDRESS`.
     pub(super) peer: Option<String>,
     /// The default of `--workload`.
     pub(super) workload: Option<String>,
     /// The default of `--node-count`.
     pub(super) nodes: Option<usize>,
-    /// The server may exit by itself, and expects to be restarted.
+    /// The server may exit by itself, and expects to be restarted. Such an exit then causes a
+    /// warning instead of counting as a crash.
     #[serde(default)]
     pub(super) may_exit: bool,
-    /// The most client processes for one node.
+    /// The most client processes for one node, for a client that is expensive or cannot run twice.
+    /// `None` means `CLIENT_PROCESSES_MAX`.
     pub(super) client_processes: Option<usize>,
     /// A line of a server's log that matches this makes the run invalid.
     pub(super) fatal_log: Option<LogPattern>,
     /// The user's own faults, by their names.
     #[serde(default)]
     pub(super) faults: BTreeMap<String, FaultCommands>,
-    /// The absolute path of the file's directory.
+    /// The path of the file's directory, which commands get as `$HERE`. It is absolute, because
+    /// `start` runs in the node's own directory.
     #[serde(skip)]
     pub(super) directory: PathBuf,
 }
@@ -68,7 +74,7 @@ pub(super) struct FaultCommands {
     pub(super) run: String,
     /// The shell command that runs when the fault's time is over.
     pub(super) undo: Option<String>,
-    /// The target that replaces a random node.
+    /// The node that the fault hits, such as `busiest`, `n1` or `all`. `None` means a random node.
     pub(super) target: Option<String>,
     /// The server is killed before `run`, and started again when the fault ends.
     #[serde(default)]
@@ -76,7 +82,7 @@ pub(super) struct FaultCommands {
 }
 
 impl ServerFile {
-    /// All its shell commands.
+    /// All its shell commands, which are searched for the environment variables that a run uses.
     pub(super) fn commands(&self) -> Vec<&str> {
         let mut commands = vec![self.start.as_str(), self.client.as_str()];
         commands.extend(self.ready_command.as_deref());
@@ -92,13 +98,15 @@ impl ServerFile {
         self.fatal_log.as_ref().is_some_and(|pattern| pattern.matches(line))
     }
 
-    /// Whether a line of a server's log contains `ready-log`, with or without its colors.
+    /// Whether a line of a server's log contains `ready-log`. The line is also searched without the
+    /// escape sequences of terminal colors, which may interrupt the text.
     pub(super) fn announces_readiness(&self, line: &str) -> bool {
         let Some(text) = &self.ready_log else { return false };
         // A YAML block ends with a newline, which no log line has, so the text is trimmed.
         line.contains(text.trim()) || without_colors(line).contains(text.trim())
     }
 
+    /// Reads and validates the file at `path`.
     pub(super) fn read(path: &Path) -> Result<ServerFile> {
         let mut bytes = Vec::new();
         // One byte more than the limit shows that the file is too large.
@@ -141,11 +149,15 @@ impl ServerFile {
             self.client_processes.is_none_or(|count| (1..=CLIENT_PROCESSES_MAX).contains(&count)),
             "client-processes must be from 1 to {CLIENT_PROCESSES_MAX}"
         );
+        // Without `|`, YAML joins the lines `PANIC` and `TRAP` into the pattern `PANIC TRAP`, which
+        // matches neither. The parsed value does not show that, so the text is inspected.
         ensure!(
             !is_folded(text),
             "YAML joins the lines of fatal-log into one pattern; write `fatal-log: |`, and one pattern on each line below it"
         );
         for (name, fault) in &self.faults {
+            // The name must be usable in `--nemesis` and in a schedule. It parses as `Command` only
+            // if it is a plain word that has no built-in meaning there.
             ensure!(
                 matches!(name.parse(), Ok(FaultKind::Command(_))),
                 "a fault cannot be named {name:?}; use letters, digits, - and _, and not the name of a built-in fault"
@@ -172,18 +184,20 @@ fn clean_text(bytes: &[u8]) -> Result<String> {
     // Drop a byte order mark, and turn no-break spaces into the spaces that they look like.
     let text = text.trim_start_matches('\u{feff}').replace('\u{a0}', " ");
     ensure!(!text.trim().is_empty(), "it is empty; {EXPECTED}");
-    // An invisible space after a backslash would end a command early.
+    // Each line loses its trailing white space. A backslash continues a shell command on the next
+    // line only if no space follows it.
     Ok(text.lines().flat_map(|line| [line.trim_end(), "\n"]).collect())
 }
 
 /// The YAML library's message, with advice for the writer of the file.
 fn explain(message: &str) -> anyhow::Error {
-    // The rest of this message is advice for programmers who use the library.
+    // The message about a duplicate key ends with advice on the library's options, which the writer
+    // of the file cannot set. That advice is cut off.
     if let Some((duplicate_key, _)) = message.split_once(", set DuplicateKeyPolicy") {
         return anyhow::anyhow!("{duplicate_key}");
     }
-    // A message about a missing or unknown field says what to do already. So do our messages about
-    // `fatal-log`, which contain the word "field" too.
+    // A message about a missing or unknown field says what to do already. So do the errors of
+    // `LogPattern` about `fatal-log`, which contain the word "field" too.
     if message.contains("field") {
         return anyhow::anyhow!("{message}");
     }

@@ -10,6 +10,9 @@
 //!
 //! The weak stores show their anomalies on purpose, so that a node that relies on more than their
 //! guarantee fails. Keys and values stay JSON text, which keeps integers of any length exact.
+//!
+//! A faulty node may store data without end. So each call also returns how much memory it has
+//! added, and the run ends with a verdict against that node when the total passes a limit.
 
 use std::collections::{HashMap, VecDeque};
 use std::rc::Rc;
@@ -27,7 +30,7 @@ pub(super) const STORED_BYTES_MAX: usize = 256 << 20;
 /// but each call searches that many updates.
 const STALE_UPDATES: usize = 32;
 
-/// How many replicas `lww-kv` simulates.
+/// How many replicas `lww-kv` simulates. With more, a write would take longer to reach them all.
 const LWW_REPLICAS: usize = 5;
 
 /// The most steps of gossip that a key of `lww-kv` catches up on in one call. In a step, one
@@ -35,7 +38,8 @@ const LWW_REPLICAS: usize = 5;
 /// replicas almost certainly agree.
 const GOSSIP_STEPS: u64 = 200;
 
-/// What a stored key takes in memory besides its text, at most.
+/// A high estimate of what a stored key takes in memory besides its text. It lets a flood of tiny
+/// keys reach the limit on memory too.
 const OVERHEAD_BYTES: usize = 384;
 
 /// Error codes of Maelstrom's protocol.
@@ -128,9 +132,11 @@ fn growth(key: &str, old: &Stored, new: &Option<Rc<str>>) -> Growth {
 /// Each update creates a new *version* of the store. A call sees a random version between its
 /// caller's last one and the newest. If the call changes nothing there, it is answered from that
 /// past. Otherwise it is executed on the newest version. So after n1 writes 1 and then 2, n2 may
-/// read 1, 1, 2, but never 2, 1. A call searches at most [`STALE_UPDATES`] updates.
+/// read 1, 1, 2, but never 2, 1. Only the last [`STALE_UPDATES`] updates are remembered, so a
+/// caller that is further behind skips forward.
 #[derive(Default)]
 struct Sequential {
+    /// The values in the newest version. Older versions are reconstructed with `undo`.
     current: HashMap<String, Rc<str>>,
     /// The newest version, which is the number of all updates.
     version: usize,
@@ -148,11 +154,16 @@ impl Sequential {
         operation: &Operation<'_>,
         rng: &mut Rng,
     ) -> (ReplyFields, Growth) {
+        // Draw the version that this call sees. It must not be older than the caller's last one,
+        // nor than the oldest one that `undo` can reconstruct.
         let oldest = self.version - self.undo.len();
         let seen = self.seen.entry(caller).or_default();
-        *seen = rng.between(oldest.max(*seen) as u64, self.version as u64) as usize;
+        let earliest_allowed = oldest.max(*seen);
+        *seen = rng.between(earliest_allowed as u64, self.version as u64) as usize;
 
-        // The key's value in that version is the one that its next update has replaced.
+        // Find the key's value in that version. `undo[i]` is the update that followed the version
+        // `oldest + i`. The first later update of the key holds the value that it replaced. Without
+        // such an update, the value has not changed since.
         let current = self.current.get(&key).cloned();
         let mut later_updates = self.undo.iter().skip(*seen - oldest);
         let past = match later_updates.find(|(updated, _)| *updated == key) {
@@ -172,6 +183,7 @@ impl Sequential {
         }
 
         let (reply, new) = operation.apply(&current);
+        // The old values in `undo` are not counted, because their number is bounded.
         let growth = growth(&key, &current, &new);
         if let Some(new) = new {
             self.current.insert(key.clone(), new);
@@ -189,7 +201,8 @@ impl Sequential {
 }
 
 /// One replica's copy of a key. The derived order makes the later write win, and breaks a tie by
-/// the value, so that all replicas choose the same.
+/// the value, so that all replicas choose the same. The default, with the timestamp 0, is a key
+/// that does not exist, and loses to any write.
 #[derive(Clone, Default, PartialEq, PartialOrd)]
 struct Replica {
     timestamp: u64,
@@ -227,12 +240,14 @@ impl Replicated {
         let replica = random_replica(rng);
         let (reply, new) = operation.apply(&self.replicas[replica].value);
         if new.is_some() {
-            // The replicas' clocks differ a little, so a later write can lose to an earlier one.
+            // Adding the replica's number simulates clock skew, so that a later write can lose to
+            // an earlier one: call 10 on replica 4 gets 14, and beats call 11 on replica 0.
             self.replicas[replica] = Replica { timestamp: clock + replica as u64, value: new };
         }
         (reply, self.size(key) - size_before)
     }
 
+    /// Makes up for the steps of gossip since the key was last used, one for each call since then.
     fn gossip(&mut self, clock: u64, rng: &mut Rng) {
         let missed_steps = clock - self.gossiped_until;
         self.gossiped_until = clock;
@@ -279,7 +294,7 @@ impl Services {
     }
 
     /// Executes a request, and returns the body of the reply. `service` is a position in
-    /// [`SERVICES`].
+    /// [`SERVICES`]. `caller` is the request's `src`, by which `seq-kv` tells its callers apart.
     pub(super) fn call(&mut self, service: usize, caller: Address, body: &str) -> String {
         let Some(request) = Object::parse(body) else {
             return format!("{{{}}}", error(MALFORMED, "the body must be an object"));
@@ -324,8 +339,10 @@ impl Services {
         let (reply, growth) = match store {
             "seq-kv" => self.sequential.call(caller, key, &operation, &mut self.rng),
             "lww-kv" => self.call_lww(key, &operation),
+            // The only other store is `lin-kv`.
             _ => self.call_linearizable(key, &operation),
         };
+        // The growth is negative if a shorter value has replaced a longer one.
         self.stored_bytes = self.stored_bytes.saturating_add_signed(growth);
         reply
     }
@@ -334,7 +351,8 @@ impl Services {
         self.lww_clock += 1;
         let mut state = self.lww.remove(&key).unwrap_or_default();
         let result = state.call(self.lww_clock, &key, operation, &mut self.rng);
-        // Reads of keys that do not exist must take no memory, because no limit counts them.
+        // The key is put back only if some replica has a value. An empty entry adds nothing to
+        // `stored_bytes`, so reads of ever new keys could otherwise exhaust the memory unnoticed.
         if state.replicas.iter().any(|replica| replica.value.is_some()) {
             self.lww.insert(key, state);
         }
@@ -374,6 +392,7 @@ mod tests {
         );
     }
 
+    /// Reads the key `x`, and returns 0 if the service does not know that key.
     fn read(services: &mut Services, service: &str, caller: usize) -> i64 {
         call(services, service, caller, r#"{"type":"read","key":"x"}"#)["value"]
             .as_i64()

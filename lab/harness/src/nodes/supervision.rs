@@ -3,8 +3,13 @@
 //!
 //! When a server is ready, its client program is started. For the rest of the test that program
 //! takes the place of the node: it gets `init` and the requests. An *endpoint* is the number of one
-//! such [client process](super::client_processes). A client's own failures are never the server's
-//! fault.
+//! such [client process](super::client_processes). A node's first client process has the node's
+//! number as its endpoint, and is kept in `nodes`; any others are *extra clients*. A client's own
+//! failures are never the server's fault.
+//!
+//! The `stage` in `nodes` says how far a node has come. `Down` means that its server does not run,
+//! and `Booting` that the server runs but has no working client. In the later stages the client has
+//! been sent `init`, and in `Ready` it takes requests.
 //!
 //! A server that crashes is restarted, because the history may show more. One that keeps exiting,
 //! or does not become ready, is *abandoned*: the run continues without it.
@@ -33,11 +38,14 @@ const READY_INTERVAL: Duration = Duration::from_millis(100);
 /// The wait before a server or a client that has failed is started again.
 const RESTART_DELAY: Duration = Duration::from_millis(500);
 
+// The same limit applies to the exits of a server whose data was damaged, in any phase.
 /// How often a server may exit after the load before `synod test` continues without it.
 const FINAL_EXITS_MAX: u32 = 3;
 
 impl ProgramRun<'_> {
-    /// Prepares a script of the server file to run on `host`, with the variables of `node`.
+    /// Prepares a script of the server file to run on `host`, with the environment variables of
+    /// `node`. A *host* is a simulated machine. A server has the host with its node's number, so
+    /// the two arguments differ only for a client, which runs on the clients' host.
     pub(super) fn shell(&self, host: usize, script: &str, node: usize) -> anyhow::Result<Command> {
         let mut command = self.switch.shell(host, script, self.program, node)?;
         command.env("SYNOD_DATA_DIR", &self.nodes[node].directory);
@@ -47,6 +55,7 @@ impl ProgramRun<'_> {
     /// Spawns a node's server. [`ProgramRun::supervise`] then waits until it is ready.
     pub(super) fn start_server(&mut self, file: &ServerFile, node: usize) -> Step {
         let mut command = self.shell(node, &file.start, node)?;
+        // A run with `clock` faults preloads a library that can shift the server's wall clock.
         if let Some(clocks) = &self.clocks {
             clocks.preload(&mut command, node);
         }
@@ -84,8 +93,8 @@ impl ProgramRun<'_> {
         if now < server.next_attempt {
             return Ok(());
         }
-        // `Booting` means that the server runs, but has no working client yet. In the later stages
-        // the client's handshake is in progress or done.
+        // `restart_node` leaves the server down while a fault demands that. After `Booting`, the
+        // client's replies advance the stage, and nothing is to be done here.
         match stage {
             Stage::Down => self.restart_node(node),
             Stage::Booting => self.start_client_if_ready(file, node),
@@ -104,9 +113,11 @@ impl ProgramRun<'_> {
             server.unready_reason = missing;
             return Ok(());
         }
-        // This reason is reported if the server is given up later. A client that still runs has
-        // answered `init` with an error, and that error is kept as the better reason.
-        if self.nodes[node].pid().is_none() {
+        // From now on the server waits only for its client, so the reason to report after a timeout
+        // changes. But if a client process runs already, it has answered an earlier `init` with an
+        // error, and that error remains the better reason.
+        let needs_new_client = self.nodes[node].pid().is_none();
+        if needs_new_client {
             server.unready_reason =
                 "its client has not answered init (flush standard output after each message)"
                     .into();
@@ -114,7 +125,9 @@ impl ProgramRun<'_> {
         self.start_client(file, node)
     }
 
-    /// Sends `init` again after a while. `what` continues a sentence that starts with "its client".
+    /// Schedules another `init` for a client process. Only a node's first client decides whether
+    /// the server is ready, so only its failure is kept as a reason. `what` continues a sentence
+    /// that starts with "its client".
     pub(super) fn retry_init(&mut self, endpoint: usize, what: &str) {
         self.endpoint_mut(endpoint).stage = Stage::Booting;
         let next_attempt = self.now() + RESTART_DELAY;
@@ -135,6 +148,7 @@ impl ProgramRun<'_> {
         // The log is read before the kill, so that the client's last lines can be quoted.
         self.finish_logs(node)?;
         self.endpoint_mut(endpoint).kill();
+        // This must follow the kill, whose stage `Down` would say that the server does not run.
         self.retry_init(endpoint, what);
         self.disconnect(endpoint, &format!("no reply: the client {what}"))?;
         Ok(())
@@ -149,9 +163,8 @@ impl ProgramRun<'_> {
         // The run's warning about exited clients quotes this. A silent client has only its exit.
         self.servers[node].client_last_words = last_line.map_or(how, String::as_str).to_owned();
         self.servers[node].client_exits += 1;
-        // A node may have several client processes, and the first has the node's number as its
-        // endpoint. The exit of a further process is no error. It may only mean that the client
-        // program cannot run twice, and the first process still serves.
+        // The exit of an extra client is no error even before the load. It may only mean that the
+        // client program cannot run twice, and the first process still serves.
         let is_first_process = endpoint == node;
         if self.phase == Phase::Startup && is_first_process {
             let name = &self.nodes[node].name;
@@ -188,8 +201,9 @@ impl ProgramRun<'_> {
             how = format!("{how} after \"{report}\"");
             has_crashed = true;
         }
-        // A user's command may stop a server. But a server that dies of a signal such as SIGABRT
-        // during that command has crashed nevertheless.
+        // A fault of the server file runs the user's commands, which may stop the server on
+        // purpose. During such a fault, this call keeps the server down until the fault ends. A
+        // server that dies of a signal such as SIGABRT has crashed nevertheless.
         let is_held_by_command = self.excuse_exit_by_command(node);
         if is_held_by_command && !has_crashed {
             return Ok(());
@@ -198,6 +212,7 @@ impl ProgramRun<'_> {
             self.on_damaged_server_exit(node, &how);
             return Ok(());
         }
+        // A server that cannot even start shows a mistake in the server file, and gets no verdict.
         if self.is_first_start(node) {
             let name = &self.nodes[node].name;
             let log = self.servers[node].log.quote();
@@ -208,14 +223,16 @@ impl ProgramRun<'_> {
         // `may-exit` in the server file says that the server exits on purpose and expects a
         // restart. Death by a fatal signal is not such an exit.
         let is_exit_allowed = file.may_exit && !has_crashed;
+        // A server is right to stop when its disk fails. Any disk error since the node last lost
+        // power excuses an exit, even an error before this start.
+        let is_excused_by_disk = self.had_disk_error(node);
         if self.was_interrupted_by_disk(node) {
+            // The test itself may have caused this exit, which so proves nothing either way.
             let cause = "in a run with disk faults, a signal without SA_RESTART can interrupt a call to a file";
             self.blame_server(node, Validity::Unknown, &format!("{how} after EINTR; {cause}"));
         } else if is_exit_allowed {
             self.warnings.push(format!("{} {how}, which may-exit allows", self.nodes[node].name));
-        } else if !self.had_disk_error(node) {
-            // A server is right to stop when its disk fails, but not otherwise. Any disk error
-            // since the node last lost power excuses an exit, even one before this start.
+        } else if !is_excused_by_disk {
             self.blame_server(node, Validity::Invalid("crash"), &format!("crashed: it {how}"));
         }
         self.abandon_if_exits_continue(node, &how);
@@ -230,6 +247,7 @@ impl ProgramRun<'_> {
         // one.
         let reports_eintr =
             |line: &String| line.contains("nterrupted system call") || line.contains("EINTR");
+        // A node has a simulated disk only in a run with disk faults.
         self.nodes[node].disk.is_some() && self.servers[node].log.tail.iter().any(reports_eintr)
     }
 
@@ -241,7 +259,7 @@ impl ProgramRun<'_> {
         if self.phase != Phase::Load {
             server.counted_exits += 1;
         }
-        if server.counted_exits == FINAL_EXITS_MAX {
+        if server.counted_exits >= FINAL_EXITS_MAX {
             server.is_abandoned = true;
             let what = format!("keeps exiting after the last fault: it {how}");
             self.blame_server(node, Validity::Invalid("crash"), &what);
@@ -249,7 +267,8 @@ impl ProgramRun<'_> {
     }
 
     /// Whether the load has not begun and no fault has hit the node. A failure is then a mistake in
-    /// the server file.
+    /// the server file. One fault can come before the load: `startup-power` cuts the power during
+    /// the first start, and a failure after that is the server's own.
     fn is_first_start(&self, node: usize) -> bool {
         self.phase == Phase::Startup
             && !self.nemesis.started.iter().any(|fault| fault.targets.contains(&node))
@@ -319,6 +338,7 @@ impl ProgramRun<'_> {
             let logs = [server.log.quote(), self.nodes[node].log.quote()].join("\n");
             return Err(anyhow!("{} {what}\n{}", self.nodes[node].name, logs.trim()).into());
         }
+        // A server is right to stay out of the cluster if a fault has damaged its data.
         if self.is_damaged(node) {
             let name = &self.nodes[node].name;
             self.warnings.push(format!(
@@ -330,9 +350,11 @@ impl ProgramRun<'_> {
         Ok(())
     }
 
-    /// Records a failure of a server, unless that server has had one of the same `validity`, such
-    /// as an earlier crash. At the end of the run, the first of the worst failures becomes the
-    /// verdict, unless the history has a violation. The other failures become warnings.
+    /// Records a failure of a server. At the end of the run, the first of the worst failures
+    /// becomes the verdict, unless the history has a violation. The others become warnings.
+    ///
+    /// Each server keeps only its first failure of each `validity`, such as its first crash. A
+    /// server that crashes after every restart would otherwise fill the report.
     fn blame_server(&mut self, node: usize, validity: Validity, what: &str) {
         let is_known = self
             .server_failures

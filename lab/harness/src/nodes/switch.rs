@@ -33,8 +33,11 @@ use super::variables::set_variables;
 /// How many bytes of delayed packets `synod test --server` holds; further ones are dropped.
 const DELAYED_BYTES_MAX: usize = 64 << 20;
 
-/// One direction of a TCP connection. The last dropped segment of each flow is kept, to be sent
-/// again when the fault ends. Segments without data form a flow of their own, so that a bare
+/// One direction of a TCP connection.
+///
+/// TCP doubles its wait after each lost segment, so a connection would stay silent long after a
+/// partition. To end that wait, the last dropped segment of each flow is kept, and is delivered
+/// when the fault ends. Segments without data form a flow of their own, so that a bare
 /// acknowledgement does not displace a kept segment with data.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Flow {
@@ -51,11 +54,12 @@ pub(super) struct Flow {
 pub(super) struct Switch {
     /// The address of each node, and last that of the clients.
     pub(super) addresses: Vec<Ipv4Addr>,
-    /// It is empty where namespaces are forbidden.
+    /// The hosts, in the order of `addresses`. The list is empty where namespaces are forbidden.
     hosts: Vec<Host>,
     /// The user and the private temporary directories of each host.
     pub(super) machines: Machines,
-    /// For each host, whether it may have sent more frames.
+    /// For each host, whether its cable may hold unread frames. The event loop sets the flag, and
+    /// `receive` clears it.
     pub(super) readable: Vec<bool>,
     /// The last frame of each TCP flow, if a fault has dropped it.
     pub(super) dropped_segments: BTreeMap<Flow, Vec<u8>>,
@@ -85,8 +89,9 @@ pub(super) fn probe_namespaces() -> Result<()> {
 /// Concurrent runs use the same ports, so each takes a random part of 127.0.0.0/8.
 fn loopback_addresses(count: usize, run: &Path) -> Vec<Ipv4Addr> {
     let [second, third, ..] = RandomState::new().hash_one(run).to_le_bytes();
-    // The machine's own services are in 127.0.x.x.
+    // The machine's own services are in 127.0.x.x, so that range is avoided.
     let second = second.max(1);
+    // The limit on the number of servers keeps the last byte from overflowing.
     (1..).take(count).map(|last| Ipv4Addr::new(127, second, third, last)).collect()
 }
 
@@ -95,17 +100,21 @@ impl Switch {
     /// cables.
     pub(super) fn new(program: &Program, run: &Path, registry: &Registry) -> Result<Switch> {
         let mut switch = Switch::default();
+        // The nodes of `--bin` exchange their messages through pipes, and need no network.
         if program.server.is_none() {
             return Ok(switch);
         }
         switch.machines = Machines::new(program, run)?;
+        // The system forbids namespaces. The one address beyond the nodes' is for the clients.
         if program.namespace_error.is_some() {
             switch.addresses = loopback_addresses(program.nodes.len() + 1, run);
             return Ok(switch);
         }
 
+        // `CLIENTS_ROW` is the clients' name in the report, and serves as their host name too.
         let names = program.nodes.iter().map(String::as_str).chain([CLIENTS_ROW]);
-        let mut hosts = "127.0.0.1 localhost\n".to_owned();
+        // This text replaces the machine's `/etc/hosts`, so it must define `localhost` itself.
+        let mut hosts_text = "127.0.0.1 localhost\n".to_owned();
         for (number, name) in names.enumerate() {
             // The limit on the number of servers keeps the last byte from overflowing.
             let address = Ipv4Addr::new(10, 0, 0, number as u8 + 1);
@@ -113,7 +122,7 @@ impl Switch {
             let cable = host.cable().as_raw_fd();
             let token = Channel::Cable.token(number);
             registry.register(&mut SourceFd(&cable), token, Interest::READABLE)?;
-            hosts += &format!("{address} {name}\n");
+            hosts_text += &format!("{address} {name}\n");
             switch.addresses.push(address);
             switch.hosts.push(host);
             // Assuming that a frame is waiting costs one empty read at worst.
@@ -121,12 +130,14 @@ impl Switch {
         }
         switch.buffer = vec![0; FRAME_BYTES_MAX];
         switch.hosts_file = std::path::absolute(run.join("hosts"))?;
-        std::fs::write(&switch.hosts_file, hosts)
+        std::fs::write(&switch.hosts_file, hosts_text)
             .with_context(|| format!("cannot write in {}", run.display()))?;
         Ok(switch)
     }
 
-    /// A shell on a host that runs a command of the server's file, with the variables of a node.
+    /// A shell on `host` that runs `script`, a command of the `--server` file, with the environment
+    /// variables of `node`. The two numbers differ for a client: it runs on the clients' host, but
+    /// gets the variables of the node that it talks to.
     pub(super) fn shell(
         &self,
         host: usize,
@@ -139,8 +150,9 @@ impl Switch {
         self.with_script(shell, script, program, node)
     }
 
-    /// Like [`Switch::shell`] on a node, but among the processes of its server if that runs. The
-    /// script can then signal the server by the ID in its PID file.
+    /// Like [`Switch::shell`] on a node's host, but in the PID namespace of the node's server. An
+    /// ordinary shell gets a PID namespace of its own, and so could not signal the server by the ID
+    /// in its PID file. `server_pid` is `None` while the server is down.
     pub(super) fn shell_beside(
         &self,
         server_pid: Option<u32>,
@@ -184,8 +196,9 @@ impl Switch {
         match self.hosts[host].cable().read(&mut self.buffer) {
             Ok(length) => Some(self.buffer[..length].to_vec()),
             Err(error) => {
-                // Events are edge-triggered, so none comes for frames that are waiting already.
-                // After any other error the cable is therefore read again.
+                // Only `WouldBlock` shows that the cable is empty. After any other error it must be
+                // read again: events are edge-triggered, so none comes for frames that are waiting
+                // already.
                 let is_empty = error.kind() == std::io::ErrorKind::WouldBlock;
                 self.readable[host] = !is_empty;
                 None

@@ -1,5 +1,6 @@
 //! The environment variables through which a command of the server file learns about its node and
-//! the cluster. `docs/reference/test-servers.md` lists them for users.
+//! the cluster. The *server file* is the YAML file of `--server`, with the shell commands that run
+//! a server and its client. `docs/reference/test-servers.md` lists the variables for users.
 
 use std::net::Ipv4Addr;
 use std::process::Command;
@@ -7,8 +8,8 @@ use std::process::Command;
 use super::program::Program;
 use super::server_file::ServerFile;
 
-/// These are removed from a server's environment, also in upper case: a node's own network has no
-/// route to a proxy, and the test's traffic must not go to one.
+/// The variables that name a proxy. No command inherits them, in lower or in upper case. An HTTP
+/// library would send the cluster's traffic to the proxy, to which a node's network has no route.
 pub(super) const PROXY_VARIABLES: [&str; 3] = ["http_proxy", "https_proxy", "all_proxy"];
 
 /// Sets the variables for a command on `node`. `addresses` has the address of each node.
@@ -21,7 +22,8 @@ pub(super) fn set_variables(
 ) -> std::io::Result<()> {
     let addresses: Vec<String> = addresses.iter().map(Ipv4Addr::to_string).collect();
     // `peer` in the server file is the form of one entry of `PEERS`, by default the bare address.
-    // It is trimmed because a YAML block ends with a line feed. The node itself gets an entry too.
+    // It is trimmed because a YAML block ends with a line feed. `PEERS` includes the node itself,
+    // so it is the same on all nodes, as a flag such as etcd's `--initial-cluster` requires.
     let template = file.peer.as_deref().unwrap_or("$ADDRESS").trim();
     let mut peers = Vec::new();
     for peer in 0..addresses.len() {
@@ -33,7 +35,10 @@ pub(super) fn set_variables(
     command.env("NODES", program.nodes.join(" "));
     command.env("ADDRESSES", addresses.join(" "));
     command.env("PEERS", peers.join(","));
+    // A client that implements several workloads chooses one by this name.
     command.env("SYNOD_WORKLOAD", program.workload.name.to_string());
+    // A server runs in its node's directory, and finds the scripts beside the server file through
+    // `HERE`. `SYNOD` is this program, so that a file can start `synod serve` as its server.
     command.env("HERE", &file.directory).env("SYNOD", std::env::current_exe()?);
     for name in PROXY_VARIABLES {
         command.env_remove(name).env_remove(name.to_uppercase());

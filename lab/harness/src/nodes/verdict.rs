@@ -11,6 +11,10 @@
 //!
 //! The *final reads* ask the nodes for their data after all faults have ended. An `Audit` compares
 //! them with the acknowledged writes. To *exercise* something is to really put it to the test.
+//!
+//! A run tests either servers (`--server`), through a client program of the user, or a program that
+//! speaks Maelstrom's protocol itself (`--bin`). `servers` is empty in the second case. Servers
+//! must meet more demands, because a program of `--bin` is to get Maelstrom's verdict.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -26,18 +30,22 @@ use crate::workloads::{Audit, Conditions};
 const CONCLUSIVE_MISMATCHES: u64 = 100;
 
 impl ProgramRun<'_> {
-    /// Stops the nodes and judges the run. `ending` is the result of [`ProgramRun::execute`].
+    /// Stops the nodes and judges the run. `ending` is the result of [`ProgramRun::execute`]. It is
+    /// `Ok(Some(reason))` if the run shows too little, because the cluster has not recovered or a
+    /// final read has failed.
     pub(super) fn conclude(mut self, ending: Step<Option<String>>) -> anyhow::Result<Outcome> {
         let end = self.now();
         for node in 0..self.nodes.len() {
             self.stop_node(node)?;
         }
+        // The checker reads the history from its file.
         self.history.flush()?;
         let audit = self.audit();
         let mut verdict = self.choose_verdict(ending, &audit)?;
         let is_valid = verdict.validity == Validity::Valid;
         let has_servers = !self.servers.is_empty();
-        // Servers preallocate large files, so the data of many valid runs would fill the disk.
+        // Servers preallocate large files, so the data of many valid runs would fill the disk. A
+        // failure to delete the data is ignored, because it does not affect the verdict.
         if is_valid && self.program.discards_valid_data {
             for node in &self.nodes {
                 _ = std::fs::remove_dir_all(&node.directory);
@@ -54,8 +62,9 @@ impl ProgramRun<'_> {
             self.warnings.extend(coverage::warnings(&faults));
         }
 
-        // A valid verdict on servers says how much it rests on. For a program of `--bin`, the
-        // writes are only a figure of the report, and `exercise_figure` returns `None`.
+        // A *figure* is a measurement for the report. A valid verdict on servers also quotes two of
+        // them, to show how much was tested: the writes that were read back, such as "40 of 40
+        // acknowledged writes read back", and what was exercised, such as "3 of 4 faults hit".
         let mut figures = self.figures(end.as_secs_f64());
         if let Some(writes) = self.writes_figure(&audit) {
             if is_valid && has_servers {
@@ -63,6 +72,7 @@ impl ProgramRun<'_> {
             }
             figures.push(writes);
         }
+        // Only a run with servers has this figure, so `has_servers` need not be checked.
         if let Some(exercise) = self.exercise_figure(&faults) {
             if is_valid {
                 verdict.sentence += &format!("; {}", exercise.lines.join(", "));
@@ -81,11 +91,12 @@ impl ProgramRun<'_> {
         match ending {
             Ok(incomplete) => self.judge(incomplete, audit),
             Err(Stop::Error(error)) => Err(error),
+            // With `--bin` the node itself has misbehaved, and the end of its log is the evidence.
             Err(Stop::Misbehaved(node, verdict)) if self.servers.is_empty() => {
                 Ok(TrialVerdict { evidence: self.nodes[node].log.quote(), ..verdict })
             }
-            // With `--server` it is the client that has misbehaved, which says nothing about the
-            // server.
+            // With `--server` it is a client process that has misbehaved. That says nothing about
+            // the server, so the result is an error instead of a verdict.
             Err(Stop::Misbehaved(endpoint, verdict)) => {
                 let log = self.endpoint(endpoint).log.quote();
                 anyhow::bail!("the client of {}\n{log}", verdict.sentence)
@@ -108,6 +119,7 @@ impl ProgramRun<'_> {
                 self.events.down(row, since, end);
             }
         }
+        // The unit words a fault's effect, as in "dropped 14 packets".
         let unit = if self.servers.is_empty() { "message" } else { "packet" };
         let mut faults = self.nemesis.reports(end, unit);
         // A fault is expected to cause a failover only among servers, or in a linearizable
@@ -128,10 +140,12 @@ impl ProgramRun<'_> {
             let checked = self.judge_operations(incomplete.is_none(), audit)?;
             findings.extend(self.objections(incomplete));
             if checked.is_invalid() {
+                // A violation outranks all other findings. It also shows that the run has exercised
+                // enough, so the objections about that are left out.
                 findings.insert(0, checked);
             } else {
-                // A run that has found a violation has exercised enough.
                 findings.extend(self.exercise_objections());
+                // The checker's result goes last, so that it wins only if nothing else is found.
                 findings.push(checked);
             }
         } else if findings.is_empty() {
@@ -140,8 +154,8 @@ impl ProgramRun<'_> {
             let sentence = "no request was sent; raise --rate";
             findings.push(TrialVerdict::new(Validity::Unknown, sentence));
         }
-        // Invalid findings move to the front, and the stable sort keeps the order otherwise. Only
-        // the last finding can be valid, so it is chosen only if there is no other.
+        // There is at least one finding by now. The invalid ones move to the front, because `false`
+        // sorts before `true`, and the stable sort keeps the order otherwise.
         findings.sort_by_key(|finding| !finding.is_invalid());
         let verdict = findings.remove(0);
         for finding in findings {
@@ -159,7 +173,8 @@ impl ProgramRun<'_> {
         audit: &Audit,
     ) -> anyhow::Result<TrialVerdict> {
         let mut verdict = self.check_history(final_reads_are_complete)?;
-        // A write that incomplete reads lack may be on a node that was not read.
+        // Durability is judged only after complete final reads, because a missing write may
+        // otherwise be on a node that was not read. A violation of consistency takes precedence.
         if final_reads_are_complete && !verdict.is_invalid() {
             verdict = self.durability_objection(audit).unwrap_or(verdict);
         }
@@ -175,8 +190,8 @@ impl ProgramRun<'_> {
     fn check_history(&self, final_reads_are_complete: bool) -> anyhow::Result<TrialVerdict> {
         let faults = &self.trial.schedule.0;
         let conditions = Conditions {
-            // Network faults spare the clients. Any other fault may have kept a node from
-            // answering.
+            // The workload `echo` demands a reply to every request, unless a node may have been
+            // unable to answer. Network faults are no excuse, because they spare the clients.
             nodes_were_stopped: faults.iter().any(|fault| !fault.kind.is_of_network()),
             final_reads_are_complete,
         };
@@ -188,11 +203,12 @@ impl ProgramRun<'_> {
         if !checked.is_invalid() {
             return Ok(checked);
         }
+        // Naming the nodes that have the missing data tells a lost write from an unreplicated one.
         if let Some(holders) = self.workload.locate_missing(&self.program.nodes) {
             checked.sentence += &format!("; {holders}");
         }
-        // `catching_up` is set only for servers with a set or a counter, whose final reads must
-        // agree.
+        // For servers with a set or a counter, the run waits until all replicas agree before its
+        // final reads. `catching_up` is a replica that was still changing when that wait ended.
         let Some(node) = self.catching_up else { return Ok(checked) };
         let name = &self.nodes[node].name;
         let sentence = format!(
@@ -203,7 +219,8 @@ impl ProgramRun<'_> {
         Ok(verdict)
     }
 
-    /// How many operations succeeded. Compare-and-sets that found another value are named apart.
+    /// How many operations succeeded. A *mismatch*, a compare-and-set that found another value, is
+    /// neither a success nor an outage, so the mismatches get a count of their own.
     fn describe_outcomes(&self) -> String {
         let mismatched: u64 = self.history.tallies.values().map(|tally| tally.mismatched).sum();
         if mismatched == 0 {
@@ -223,9 +240,11 @@ impl ProgramRun<'_> {
         format!("{} of {operations} succeeded", self.history.succeeded)
     }
 
-    /// What speaks against the run besides its history and the failures of its servers.
+    /// What speaks against the run besides its history and the failures of its servers. The first
+    /// of the worst objections may become the verdict, so possible causes come before symptoms.
     fn objections(&self, incomplete: Option<String>) -> Vec<TrialVerdict> {
         let mut objections = Vec::new();
+        // The workload may have seen what the history does not show, such as a wrong log offset.
         objections.extend(self.workload.objection());
         // A fault that was never undone may be the cause of whatever went wrong after it.
         for reason in &self.nemesis.failed_undos {
@@ -241,7 +260,8 @@ impl ProgramRun<'_> {
         objections
     }
 
-    /// Makes the run invalid if fewer operations succeeded than `--availability` requires.
+    /// Makes the run invalid if fewer operations succeeded than `--availability` requires. That
+    /// flag is optional, and gives a share from 0 to 1.
     fn availability_objection(&self) -> Option<TrialVerdict> {
         let required = self.program.args.availability?;
         let is_too_low =
@@ -268,11 +288,13 @@ impl ProgramRun<'_> {
     /// Why a run without a violation has not tested what it was meant to test.
     fn exercise_objections(&self) -> Vec<TrialVerdict> {
         let mut objections = Vec::new();
+        // The disk faults may never have reached the data.
         objections.extend(self.disk_objection());
 
-        // A *miss* is a fault's command or a clock skew that did not work. If no fault of that kind
-        // has ever worked, the test's setup is wrong, and the first reason is reported. Any other
-        // miss is only a warning.
+        // A *miss* is a fault that could not be injected: the user's command for it has failed, or
+        // a clock skew has not reached the server. If no fault of that kind has ever worked, the
+        // test's setup is wrong, and the first miss of the kind becomes an objection. Otherwise a
+        // miss is only a warning, which is added elsewhere.
         let mut reported = Vec::new();
         for (kind, reason) in &self.nemesis.misses {
             let mut faults = self.nemesis.started.iter().filter(|fault| fault.kind == *kind);
@@ -283,11 +305,13 @@ impl ProgramRun<'_> {
                 objections.push(TrialVerdict::new(Validity::Unknown, sentence));
             }
         }
+
+        // If no operations overlapped in time, concurrency was not tested.
         objections.extend(self.overlap_objection());
 
         // The objection that no fault had an effect is the least specific one, so it is given only
-        // if there is no other. It applies only to servers, hence the unit "packet": a program of
-        // `--bin` gets the verdict that Maelstrom would give.
+        // if there is no other. Maelstrom has no such rule, so it applies only to servers. The unit
+        // "packet" only words the effects, whose text is not used here.
         let faults = self.nemesis.reports(self.now(), "packet");
         let all_missed = !faults.is_empty() && faults.iter().all(|fault| fault.effect.is_none());
         if all_missed && objections.is_empty() && !self.servers.is_empty() {
@@ -304,6 +328,7 @@ impl ProgramRun<'_> {
         if tally.ok > 0 {
             return None;
         }
+        // The run is invalid if the program must be to blame, and otherwise only unknown.
         let is_conclusive = if !self.servers.is_empty() {
             // The server's client program may be to blame instead of the server.
             false
