@@ -1,4 +1,5 @@
-//! Records the events of a run for the diagram on its page, in bounded memory.
+//! Records the events of a run of `synod test` in bounded memory, for the diagram on the run's
+//! *page*, `run.html`.
 //!
 //! The diagram has a *row* for each node, followed by rows for others, such as the clients and the
 //! services. All times count from the start of the run.
@@ -29,7 +30,8 @@ pub(crate) enum Answer {
     Unknown,
 }
 
-/// A client's request to a node, and how it ended.
+/// A client's request to a node, and how it ended. The report uses these to show which nodes still
+/// served reads and writes during each fault.
 pub(crate) struct Exchange {
     /// The node's number, which is also its row.
     pub(crate) node: usize,
@@ -69,7 +71,8 @@ pub struct EventLog {
     pub(crate) rows: Vec<String>,
     /// The row, the start and the end of each period in which a node was down.
     pub(crate) downtimes: Vec<(usize, Duration, Duration)>,
-    /// All requests. They need no quota: they take less memory than the history, which has a limit.
+    /// All requests. They have no quota, because the report must count them all. They take less
+    /// memory than the history of operations, which the checker loads as a whole anyway.
     pub(crate) exchanges: Vec<Exchange>,
     messages: Quota,
     log_lines: Quota,
@@ -87,7 +90,7 @@ impl EventLog {
     }
 
     /// Records a message. `rows` are those of its sender and its receiver, and `kind` is
-    /// [`Kind::Message`] or [`Kind::Lost`].
+    /// [`Kind::Message`] or [`Kind::Lost`]. For a lost message, `arrived` is when it was dropped.
     pub fn message(
         &mut self,
         kind: Kind,
@@ -112,9 +115,8 @@ impl EventLog {
         self.push(Event { at, kind, row, to: None, took: Duration::ZERO, text: excerpt(text) });
     }
 
-    /// Records that the node of a row was down. Call it in the order of the periods' starts,
-    /// because the page draws the node as running from the end of one period to the start of the
-    /// next.
+    /// Records that the node of a row was down. Record the periods of a node in the order of their
+    /// starts, because the page draws it as running from the end of one to the start of the next.
     pub fn down(&mut self, row: usize, from: Duration, to: Duration) {
         self.downtimes.push((row, from, to));
     }

@@ -2,11 +2,14 @@
 //!
 //! The text is `KIND[:SHAPE]@START+DURATION[:TARGET]`, with times in seconds. For example,
 //! `partition:halves@2+5:n1` splits the network from second 2 to second 7, with n1 on the smaller
-//! side.
+//! side. A partition's *shape*, here `halves`, is the pattern of the links that it cuts.
 //!
-//! A fault usually names its target indirectly, by an [`Aim`], because the busiest node is known
-//! only when the fault starts. This module only describes faults. `schedule` draws them, and each
-//! subject injects them in its own way.
+//! A fault usually names its target indirectly, by an [`Aim`] such as "the busiest node", because
+//! that node is known only when the fault starts. This module only describes faults. `schedule`
+//! draws them from a seed, and the code that runs the nodes injects them.
+//!
+//! Users record the seed of a failing run to repeat it. So the random choices that this file
+//! derives from a seed must not change between versions.
 
 use std::fmt;
 use std::str::FromStr;
@@ -57,7 +60,8 @@ pub enum FaultKind {
     StartupPower,
     /// A node's wall clock is wrong.
     Clock,
-    /// The commands that a server file defines under this name run on a node.
+    /// Shell commands run on a node. The user defines them under this name in the *server file*,
+    /// the YAML file of `--server`.
     Command(&'static str),
 }
 
@@ -86,6 +90,7 @@ impl FaultKind {
     /// The error message for a name that is neither built in nor among the `defined` kinds.
     pub(crate) fn unknown(name: &str, defined: &[FaultKind]) -> String {
         let mut known = FaultKind::NAMES.map(|(kind, _)| kind).to_vec();
+        // `defined` may have built-in kinds too, which must not be listed twice.
         known.extend(defined.iter().filter(|kind| matches!(kind, FaultKind::Command(_))));
         let known = FaultKind::list(&known);
         format!(
@@ -163,12 +168,13 @@ impl FromStr for FaultKind {
 pub enum Aim {
     /// The node that recently sent the most messages, which is usually the leader.
     Busiest,
-    /// The next node to acknowledge an update. The fault waits for that acknowledgement.
+    /// The next node to acknowledge an update. The fault waits for that acknowledgement, to catch a
+    /// node that answers before it has replicated or synced the update.
     Ack,
     /// The next node to become the leader, as far as the traffic shows. The fault waits for that.
     NewLeader,
-    /// The busiest node, when it has passed a write on to one peer; for a power loss, during a
-    /// sync.
+    /// The busiest node, when it has passed a write on to one peer and the others still lack it. A
+    /// power loss waits instead until that node is in the middle of a sync.
     MidWrite,
     /// A node chosen by the seed.
     Random,
@@ -227,10 +233,9 @@ impl Fault {
     /// `--shrink` removes a fault from a failing schedule, the others still make the same choices.
     pub fn rng(&self, seed: u64) -> Rng {
         let of_run = Rng::new(seed).next_u64();
-        // The shift keeps the start clear of the lowest three bits, in which the salts of the first
-        // eight kinds differ. A later kind can get the same generator as another fault with a
-        // nearby start, which is harmless. A wider shift would change the choices of recorded
-        // seeds.
+        // Without the shift, start and salt could cancel out: 1000 ms with salt 1 would give the
+        // same generator as 1001 ms with salt 0. Three bits prevent that only for salts below 8.
+        // The remaining collisions are harmless, and a wider shift would change recorded seeds.
         let of_start = (self.at.as_millis() as u64) << 3;
         Rng::new(of_run ^ of_start ^ self.kind.salt())
     }
@@ -249,14 +254,16 @@ impl Fault {
         let Some(shape) = self.shape else { return Vec::new() };
         let ids: Vec<NodeId> = (0..nodes as u64).map(NodeId).collect();
         let target = NodeId(target as u64);
+        // Some shapes give the leader a special position, so the target is passed as the leader.
         let placements = (0..PLACEMENTS_TRIED).map(|_| shape.cuts(&ids, Some(target), rng));
         let hardest = placements.max_by_key(|cuts| harm(shape, cuts, nodes, target));
         let cuts = hardest.unwrap_or_default();
         cuts.into_iter().map(|(from, to)| (from.0 as usize, to.0 as usize)).collect()
     }
 
-    /// Whether it cuts all links between two groups of nodes, in both directions and without a
-    /// break. A one-way or flapping partition does not.
+    /// Whether it is a `partition` that cuts all links between two groups of nodes, in both
+    /// directions and without a break. Only such a partition forces a leader on the smaller side to
+    /// be replaced. With other shapes, the leader may still reach a majority.
     pub(crate) fn is_complete_partition(&self) -> bool {
         matches!(self.shape, Some(Shape::OneAlone | Shape::Halves))
     }
@@ -272,27 +279,34 @@ impl Fault {
 
 /// Rates how hard one placement of a partition hits `target`. Higher is harder, and only ratings of
 /// the same shape can be compared. For most shapes the rating is the target's *share*: how many of
-/// every 1000 cut links start or end at the target.
+/// every 1000 cut links start or end at the target. An isolated target has the share 1000.
 fn harm(shape: Shape, cuts: &[(NodeId, NodeId)], nodes: usize, target: NodeId) -> usize {
     let cuts_of_target = cuts.iter().filter(|(from, to)| *from == target || *to == target).count();
     // A cluster of one node has no link to cut, and `max` then prevents a division by zero.
     let share_per_mille = cuts_of_target * 1000 / cuts.len().max(1);
-    if !matches!(shape, Shape::Halves | Shape::OneWay) {
-        return share_per_mille;
+    // These two shapes split the nodes into two groups of random sizes. The share is greatest if
+    // the target is alone in its group, so rating by share would nearly always isolate it. To keep
+    // the sizes random, every placement with the target in the smaller group gets 1, the others 0.
+    if matches!(shape, Shape::Halves | Shape::OneWay) {
+        return usize::from(is_in_smaller_group(share_per_mille, nodes));
     }
-    // These two shapes have two groups of random sizes. The share is greatest if the target is
-    // alone in its group, so rating by share would nearly always isolate it. Instead, all
-    // placements with the target in the smaller group get 1, and the others 0.
-    //
-    // Each cut link has two ends, so the shares of all nodes add up to 2000, and their average is
-    // 2000 / `nodes`. Both groups have half of the ends, so a node is at or above the average
-    // exactly if its group is not the larger one. The bound is 1990 instead of 2000 because the
-    // share was rounded down. That is exact for up to ten nodes. With more, groups of nearly equal
-    // size may be misjudged, which only selects another placement.
-    let is_in_smaller_group = share_per_mille * nodes >= 1990;
-    usize::from(is_in_smaller_group)
+    share_per_mille
 }
 
+/// Whether a node with this share of the links between two groups is in the smaller group, or in
+/// one of two equal groups.
+///
+/// Every such link has one end in each group, so the members of a group divide the share 1000 among
+/// them. With groups of 2 and 3 nodes, for example, the shares are 500 and 333. A group therefore
+/// has at most half of the nodes if `share * nodes >= 2000`.
+fn is_in_smaller_group(share_per_mille: usize, nodes: usize) -> bool {
+    // The bound is a little lower because the share was rounded down: with two groups of 3 nodes,
+    // the product is 333 * 6 = 1998. That is exact for up to ten nodes. With more, groups of nearly
+    // equal size may be misjudged, which only selects another placement.
+    share_per_mille * nodes >= 1990
+}
+
+/// The name of a shape as one word, so that a schedule needs no quotes: `one-alone`.
 fn shape_name(shape: Shape) -> String {
     shape.name().replace(' ', "-")
 }

@@ -63,10 +63,12 @@ pub fn read(reader: &Reader, file: &Path) -> anyhow::Result<Recording> {
 
 /// Checks one requirement. The history's times must be nanoseconds since the start of the run.
 ///
-/// For a violation it writes the checker's page, `history.html`, into `directory`.
+/// A requirement is a consistency level, such as linearizability, or a guarantee of a workload,
+/// such as unique IDs. For a violated level, this writes a drawing of the violation into
+/// `directory`, as `history.html`.
 ///
 /// # Errors
-/// If the page cannot be written.
+/// If `history.html` cannot be written.
 pub fn judge(
     recording: &Recording,
     requirement: Requirement,
@@ -83,11 +85,11 @@ pub fn judge(
     let history = &recording.history;
     let validity = match ruling.holds {
         Some(true) => Validity::Valid,
+        // The word is the class of the failure, as opposed to `crash`, for example.
         Some(false) => Validity::Invalid("consistency"),
         None => Validity::Unknown,
     };
-    // The page draws a violated consistency level. A violated guarantee, such as unique IDs, has no
-    // `report` to draw, and is explained only in words.
+    // A violated guarantee has no `report` to draw, and is explained only in words.
     if ruling.holds == Some(false)
         && let Some(report) = &ruling.report
     {
@@ -103,17 +105,18 @@ pub fn judge(
         operations.push(cite(history, operation));
         evidence = with_times_in_seconds(&evidence, operation);
     }
-    // A violation has happened once the last of its operations has completed.
+    // A violation has happened once the last of its operations has completed. Other verdicts cite
+    // no operations, and so get no time.
     let at = operations.iter().map(|operation| operation.completed).max();
-    // Of too many operations, the last ones in the checker's list are kept. That limits only the
-    // links on the page, and does not shorten the evidence.
+    // The checker may cite a long stretch of the history, in its order. `run.html` links only the
+    // end of that stretch, where the violation is complete. The evidence text is not shortened.
     let excess = operations.len().saturating_sub(CITED_OPERATIONS_MAX);
     operations.drain(..excess);
     Ok(TrialVerdict { validity, sentence: ruling.sentence, evidence, at, operations })
 }
 
 fn cite(history: &History, operation: &Operation) -> CitedOperation {
-    // An operation of unknown outcome never completes, so the page shows it at its start.
+    // An operation of unknown outcome never completes, so `run.html` shows it at its start.
     let completed = if operation.is_unknown() { operation.invoked } else { operation.completed };
     CitedOperation {
         text: format!("{} {}", words::who(history, operation), words::did(history, operation)),
@@ -134,18 +137,20 @@ fn with_times_in_seconds(explanation: &str, operation: &Operation) -> String {
     let seconds = |nanos| format!("{:.6} s", time_in_run(nanos).as_secs_f64());
     let invoked = operation.invoked;
     let completed = operation.completed;
+    // The two ends are replaced separately, because an operation of unknown outcome has no time of
+    // completion in the text: `[1500000, ?]`.
     explanation
         .replace(&format!("[{invoked}, "), &format!("[{}, ", seconds(invoked)))
         .replace(&format!(", {completed}]"), &format!(", {}]", seconds(completed)))
 }
 
-/// The key and value of each write of an operation, for [`CitedOperation::written`]. The page
-/// searches the messages for these words, to show how the write was replicated.
+/// The key and value of each write of an operation, for [`CitedOperation::written`].
+/// `run.html` searches the nodes' messages for these words, to show how the write was replicated.
 fn written(history: &History, operation: &Operation) -> Vec<Vec<String>> {
     let pair = |key, value| vec![history.key(key).to_string(), history.value(value).to_string()];
     let mut writes = Vec::new();
     match &operation.call {
-        // The set of a run has no key, so the element alone identifies the write.
+        // A run that adds to a set has only one set, so the element alone identifies the write.
         Call::Add(element) => writes.push(vec![history.value(*element).to_string()]),
         Call::Write(new) | Call::Cas { new, .. } => {
             // A compare-and-set that has found another value replies `false`, and writes nothing.

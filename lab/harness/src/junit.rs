@@ -1,4 +1,6 @@
-//! The report of `--junit`: one test case for each run, in the XML format that CI systems read.
+//! The report of `synod test --junit`: one test case for each run, in the XML format that CI
+//! systems read. A run is *valid* if it has passed, and *invalid* if it has found a bug. Otherwise
+//! it has no verdict, for example because the checker ran out of time.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -20,10 +22,11 @@ pub struct Case {
 
 /// Why a run has not passed.
 pub struct Problem {
-    /// Whether the run is a `failure` in JUnit's terms, which an invalid run is. A run without a
-    /// verdict is an `error`. It is not `skipped`, because CI systems show that as a success.
+    /// True for an invalid run, which JUnit calls a `failure`. False for a run without a verdict,
+    /// which is reported as an `error`, because CI systems would show `skipped` as a success.
     pub is_failure: bool,
-    /// The kind of problem, for the attribute `type`.
+    /// The kind of problem, such as `crash`, for the attribute `type`. It is written unescaped, so
+    /// it must be plain words.
     pub class: &'static str,
     /// The problem in one sentence.
     pub message: String,
@@ -71,6 +74,8 @@ fn write_case(out: &mut String, suite: &str, case: &Case) {
     let output = escape(&case.output);
     let seconds = case.duration.as_secs_f64();
     _ = writeln!(out, r#"    <testcase classname="{suite}" name="{name}" time="{seconds:.3}">"#);
+    // The run's report is the text of its problem. A valid run has no such element, so its report
+    // goes into `system-out`.
     if let Some(Problem { is_failure, class, message }) = &case.problem {
         let element = if *is_failure { "failure" } else { "error" };
         let message = escape(message);
@@ -95,7 +100,8 @@ fn escape(text: &str) -> String {
             '>' => out.push_str("&gt;"),
             '"' => out.push_str("&quot;"),
             '\n' | '\t' => out.push(letter),
-            // XML cannot contain most of these, not even as references.
+            // XML forbids these even as references such as `&#27;`, so they are spelled out, as in
+            // `\u{1b}`. It allows `\r`, but a parser would turn that into a line feed.
             '\0'..='\u{1f}' | '\u{fffe}' | '\u{ffff}' => out.extend(letter.escape_default()),
             _ => out.push(letter),
         }

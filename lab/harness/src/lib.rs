@@ -5,8 +5,10 @@
 //! *history*). A [`Trial`](subject::Trial) holds the parameters of a run, and an
 //! [`Outcome`](outcome::Outcome) its result. There are two subjects:
 //!
-//! - `nodes` tests programs that speak Maelstrom's protocol, and servers whose client does.
-//!   `workloads` decides what its clients send, and `message` parses the protocol.
+//! - `nodes` tests programs that speak the protocol of Maelstrom, Jepsen's workbench for
+//!   distributed systems: JSON messages on standard input and output. It also tests any server,
+//!   through a client program that speaks this protocol. `workloads` decides what the clients send,
+//!   and `message` parses the protocol.
 //! - [`cluster`] tests real members of Synod or etcd through the etcd API.
 //!
 //! A *seed* fixes the random choices of a run. *Shrinking* repeats a failing run with fewer faults,
@@ -47,12 +49,14 @@ mod workloads;
 
 use std::process::ExitCode;
 
+// This is public only for the fuzz targets, which are in another crate.
 #[doc(hidden)]
 pub use nodes::fuzzing;
 
 use subject::Subject;
 
-/// The exit status if there is no verdict because of an error. `campaign` has those of verdicts.
+/// The exit status if an error has prevented a verdict. The statuses 0, 1 and 3 stand for verdicts,
+/// and `campaign::run` returns them.
 const EXIT_COULD_NOT_RUN: u8 = 2;
 
 /// The exit status after Ctrl-C. As in shells, it is 128 plus the number of SIGINT.
@@ -85,7 +89,7 @@ impl Args {
     /// Chooses what is tested: members with `--cluster`, and otherwise a program or server.
     fn subject(&self) -> anyhow::Result<Box<dyn Subject>> {
         if let Some(program) = &self.cluster.cluster {
-            // The empty text stands for all workloads together.
+            // Without `--workload` the list is empty, which selects all workloads together.
             let workloads = self.workload.as_deref().unwrap_or_default();
             return Ok(Box::new(cluster::ClusterTest::new(
                 program,
@@ -112,7 +116,8 @@ pub fn run(args: &Args) -> ExitCode {
         let subject = args.subject()?;
         campaign::run(&args.common, &*subject)
     });
-    // Ctrl-C makes the runs fail with errors that say nothing about the subject.
+    // This is checked before `status`, because Ctrl-C makes the runs fail with errors that
+    // say nothing about the subject.
     if synod_rig::interrupted() {
         eprintln!("synod test: interrupted; all nodes were stopped");
         return ExitCode::from(EXIT_INTERRUPTED);

@@ -1,4 +1,5 @@
-//! Splits a message of Maelstrom's protocol into its fields without building a tree.
+//! Splits a message that a tested node prints into its fields, without building a JSON tree. The
+//! protocol is that of Maelstrom, Jepsen's workbench for distributed systems.
 //!
 //! A message is one line of JSON, such as `{"src":"n1","dest":"c7","body":{"type":"read_ok"}}`.
 //! Routing needs only `src` and `dest`. The body stays text, which is fast and keeps integers of
@@ -23,6 +24,8 @@ impl<'a> Object<'a> {
         let mut fields = Vec::with_capacity(4);
         let mut rest = skip_mark(skip_space(text), '{')?;
         let mut has_next_field = !rest.starts_with('}');
+        // Each pass consumes `"name": value` and the comma after it. A comma demands another field,
+        // so `{"a":1,}` is rejected.
         while has_next_field {
             let (name, after_name) = split_value(rest)?;
             let (value, after_value) = split_value(skip_mark(after_name, ':')?)?;
@@ -64,6 +67,8 @@ fn skip_mark(text: &str, mark: char) -> Option<&str> {
 
 /// Splits a text into the JSON value at its start, and the rest without leading space.
 fn split_value(text: &str) -> Option<(&str, &str)> {
+    // Unlike `from_str`, the iterator allows more text after a value, and reports where the value
+    // ends. `IgnoredAny` checks the syntax without building the value.
     let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
     values.next()?.ok()?;
     let (value, rest) = text.split_at_checked(values.byte_offset())?;
@@ -108,6 +113,8 @@ fn describe_bad_line(line: &str) -> String {
     let Err(error) = serde_json::from_str::<IgnoredAny>(line) else {
         return "a line that is not a JSON object".to_owned();
     };
+    // A line that starts like a message is usually either cut short by a line break, or mixed with
+    // the output of another thread.
     if !line.starts_with('{') {
         "a line that is not JSON (logs belong on standard error)".to_owned()
     } else if error.is_eof() {
@@ -136,6 +143,7 @@ pub(crate) fn client_number(name: &str) -> Option<u64> {
 pub(crate) fn label(body: &str) -> &str {
     let start = &body[..body.floor_char_boundary(LABEL_SEARCH_BYTES)];
     let Some((_, after_name)) = start.split_once("\"type\"") else { return "message" };
+    // `after_name` looks like `: "read_ok", ...`.
     let between_next_quotes = after_name.split('"').nth(1);
     between_next_quotes.unwrap_or("message")
 }

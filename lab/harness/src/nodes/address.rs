@@ -1,7 +1,10 @@
-//! The senders and receivers of messages: nodes, clients and services. No node may take the name of
-//! a client or a service.
+//! The senders and receivers of messages in a test: nodes, clients and services. A *service* is a
+//! helper that the test itself provides to the nodes, such as a key-value store.
+//!
+//! Messages are routed by name alone, so no node may take the name of a client or a service.
 
-/// The names of the [services](super::services) that nodes can call.
+/// The names of the [services](super::services) that nodes can call: a linearizable, a sequentially
+/// consistent and a last-write-wins key-value store, and a source of increasing timestamps.
 pub(super) const SERVICES: [&str; 4] = ["lin-kv", "seq-kv", "lww-kv", "lin-tso"];
 
 /// The name of the row that all clients share in the diagram of a run's page, `run.html`.

@@ -1,6 +1,12 @@
-//! The flags for testing a program that speaks Maelstrom's protocol. A flag that Maelstrom has too
-//! keeps Maelstrom's name and default, so that its command lines work unchanged. The defaults of
-//! some flags depend on other flags, so such a flag is `None` here unless it was given.
+//! The flags of `synod test` for a program (`--bin`) or a server (`--server`). The doc comments of
+//! the fields are the text of `--help`.
+//!
+//! Such a program speaks the protocol of Maelstrom, Jepsen's workbench for distributed systems. A
+//! flag that Maelstrom has too keeps Maelstrom's name and default, so that its command lines work
+//! unchanged. That is why some defaults are irregular, such as the names of the nodes.
+//!
+//! Some defaults depend on other flags. So the defaults are applied later, and a field is `None` or
+//! empty here unless its flag was given.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,6 +14,7 @@ use std::time::Duration;
 use crate::parse::{count, non_negative, positive_seconds, seconds};
 use crate::workloads::{ConsistencyModel, Topology};
 
+// `--cluster` tests members of Synod or etcd instead, for which none of these flags has a meaning.
 #[derive(clap::Args, Clone, Debug)]
 #[group(id = "program-flags", conflicts_with = "cluster")]
 pub(crate) struct Args {
@@ -76,7 +83,8 @@ pub(crate) struct Args {
     pub(super) log_net_recv: bool,
 }
 
-/// How the delays of messages are distributed.
+/// How the delays of messages are distributed. Each distribution has `--latency` as its mean, so a
+/// uniform delay lies between 0 and twice that value.
 #[derive(clap::ValueEnum, Clone, Copy, Debug, Default)]
 pub(super) enum Distribution {
     #[default]
@@ -85,8 +93,8 @@ pub(super) enum Distribution {
     Exponential,
 }
 
-/// Parses a latency such as `20` or `20ms`. The upper bound keeps the conversion to a `Duration`
-/// from overflowing.
+/// Parses a latency such as `20` or `20ms`. It needs some upper bound, because the conversion of a
+/// huge number to a `Duration` would panic.
 fn milliseconds(text: &str) -> Result<Duration, String> {
     let digits = text.trim().strip_suffix("ms").unwrap_or(text);
     match non_negative(digits) {
@@ -95,7 +103,8 @@ fn milliseconds(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Parses a number from 0 to 1. The word `total` stands for 1.
+/// Parses the value of `--availability`, a number from 0 to 1. Total availability means that every
+/// request succeeds, so the word `total` stands for 1.
 fn fraction(text: &str) -> Result<f64, String> {
     if text.trim() == "total" {
         return Ok(1.0);

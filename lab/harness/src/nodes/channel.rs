@@ -1,22 +1,28 @@
 //! Identifies the file descriptors that the event loop polls.
 //!
 //! `mio` reports a ready descriptor by one integer, its token. A token encodes the descriptor's
-//! *owner*, which is the number of a process or host, and which of the owner's channels it is.
+//! *owner*, and which of the owner's channels it is. Each owner has five consecutive tokens, one
+//! for each channel: the `Stdout` of owner 2 has the token 2 * 5 + 1 = 11.
+//!
+//! The owner is the number of a process, a server or a host, depending on the channel. Equal
+//! numbers of different kinds of owners do not collide, because their channels differ.
 
 #[derive(Clone, Copy)]
 pub(super) enum Channel {
-    /// The standard input of a node's program or of a client process.
+    /// This and the next two are the pipes of a process: a node's program, or a server's client.
     Stdin,
     Stdout,
     Stderr,
     /// The one pipe for a server's standard output and standard error.
     ServerLog,
-    /// The network interface through which a host exchanges frames with the switch.
+    /// The virtual network interface of a *host*, the network namespace of a server or of the
+    /// clients. The test reads the host's Ethernet frames from it, and acts as the switch.
     Cable,
 }
 
 impl Channel {
-    /// In the order of the declaration, because a token holds the discriminant.
+    /// All channels, in the order of their declaration: `from_token` uses a channel's discriminant
+    /// as its index here.
     const ALL: [Channel; 5] =
         [Channel::Stdin, Channel::Stdout, Channel::Stderr, Channel::ServerLog, Channel::Cable];
 

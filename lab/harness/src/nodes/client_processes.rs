@@ -1,23 +1,31 @@
-//! Starts and supervises the client processes of a test with servers.
+//! Starts and supervises the client processes of `synod test --server`.
 //!
-//! A client program that is written as a loop has one request in flight, so concurrency needs
-//! several processes for each node. The first process is the node's entry in `nodes`. Its answer to
-//! `init` makes the node ready, and it makes the final reads, which ask for the data after all
-//! faults. The *extra clients* start once the node is ready. They serve the load, and the
-//! *readers*, the clients that only read during faults. They keep serving while the first process
-//! is replaced.
+//! The test does not know a server's protocol. So it sends its requests to a *client process*: a
+//! program of the user that translates them for the server. The first request is always `init`, and
+//! a successful answer shows that the process can use its server.
 //!
-//! An *endpoint* is any process that gets requests. The nodes have the first numbers, and the extra
-//! clients follow, so that an endpoint's number modulo the number of nodes is its node. With three
-//! nodes, the second node has the endpoints 1, 4, 7 and so on. A `client` is a position in
-//! `clients.all`; several clients may share an endpoint.
+//! A program that is written as a loop has one request in flight, so concurrency needs several
+//! processes for each node:
+//!
+//! - The *first process* is the node's entry in `nodes`. Its answer to `init` makes the node ready,
+//!   and it reads the data back after all faults.
+//! - The *extra clients* start once the node has been ready. They add concurrency, and keep serving
+//!   while the first process is replaced.
+//!
+//! An *endpoint* is the number of a process of either kind. The first processes have the lowest
+//! numbers, and the extra clients go to the nodes in turn. So an endpoint modulo the number of
+//! nodes is its node: with three nodes, the second node has the endpoints 1, 4, 7 and so on.
+//!
+//! A parameter `client` is not a process. It is one of the test's own senders of requests, given as
+//! a position in `clients.all`. Several of them may share an endpoint.
 
 use super::channel::Channel;
 use super::node::{NodeProcess, Stage};
 use super::run::{ProgramRun, Step};
 use super::server_file::ServerFile;
 
-/// How many clients each node of `synod test --server` has without `--concurrency`.
+/// How many clients each node of `synod test --server` has without `--concurrency`. A node needs
+/// several, so that its requests can overlap.
 pub(super) const CLIENTS_PER_NODE: usize = 4;
 
 impl ProgramRun<'_> {
@@ -67,24 +75,26 @@ impl ProgramRun<'_> {
         self.endpoint(self.endpoint_of_client(client)).stage == Stage::Ready
     }
 
-    /// Whether an extra client of a ready node is still making its first attempt to start. A client
-    /// that has failed has a `retry_at`. The run does not wait for it, because it may never work.
+    /// Whether an extra client of a ready node is still making its first attempt to start. The run
+    /// waits for such clients between its phases, so that the next phase has its full concurrency.
+    /// It does not wait for a client that has failed, because that client may never work.
     pub(super) fn awaits_extra_clients(&self) -> bool {
         self.extra_clients.iter().enumerate().any(|(extra, client)| {
             // The extra clients go to the nodes in turn, like their endpoints.
             let node = extra % self.nodes.len();
-            let is_starting = client.process.stage != Stage::Ready && client.retry_at.is_none();
+            let has_failed = client.retry_at.is_some();
+            let is_starting = client.process.stage != Stage::Ready && !has_failed;
             is_starting && self.nodes[node].stage == Stage::Ready
         })
     }
 
-    /// Starts the client's process unless it runs, and sends it `init`. The process still runs if
-    /// it has answered the last `init` with an error.
+    /// Sends `init` to an endpoint, after starting its process if necessary. A process that has
+    /// answered the last `init` with an error still runs, and only gets another `init`.
     pub(super) fn start_client(&mut self, file: &ServerFile, endpoint: usize) -> Step {
         if self.endpoint(endpoint).pid().is_none() {
             let command =
                 self.shell(self.clients_host(), &file.client, self.node_of_endpoint(endpoint))?;
-            // `endpoint_mut` would borrow `poll` too.
+            // This repeats `endpoint_mut`, which would borrow all of `self`, including `poll`.
             let process = match self.extra_client_index(endpoint) {
                 Some(extra) => &mut self.extra_clients[extra].process,
                 None => &mut self.nodes[endpoint],
@@ -98,16 +108,17 @@ impl ProgramRun<'_> {
 
     /// Shortens the wait for the clients that hang in `init` to one more `--timeout`. It is called
     /// when a fault ends. The server may have dropped their requests during the fault. If they
-    /// waited for the much longer timeout of `init`, they would miss the next fault too.
+    /// waited for the much longer `--init-timeout`, they would miss the next fault too.
     pub(super) fn hurry_stalled_inits(&mut self) {
         let now = self.now();
         let timeout = self.program.timeout;
+        // Deadlines are on the timeout clock, which leaves out waits for a CPU, unlike `sent`.
         let deadline = self.timeout_clock() + timeout;
         for client in &mut self.clients.all {
             let Some(pending) = &mut client.pending else { continue };
-            // A server that is still starting may really need the whole `--init-timeout`. With
-            // `--bin` there is no server and no wait is shortened, because a late answer to `init`
-            // ends that run as a hang.
+            // A server that has not been ready since its last start may really need the whole
+            // `--init-timeout`. With `--bin`, `servers` is empty and no wait is shortened, because
+            // a timeout of `init` would end that run with the verdict that the node hangs.
             let has_served = self.servers.get(client.node).is_some_and(|server| server.has_served);
             let is_stalled = pending.is_startup && now > pending.sent + timeout;
             if has_served && is_stalled {
@@ -118,8 +129,8 @@ impl ProgramRun<'_> {
 
     /// Handles the exits of extra clients, and starts one that is due.
     pub(super) fn supervise_extra_clients(&mut self, file: &ServerFile) -> Step {
-        // No packet is routed while a process is being spawned, so each call starts at most one
-        // client.
+        // Spawning a process blocks the thread that also routes the servers' packets. To keep that
+        // stall short, each call starts at most one client.
         let mut may_start = true;
         for extra in 0..self.extra_clients.len() {
             let endpoint = self.nodes.len() + extra;
@@ -140,7 +151,8 @@ impl ProgramRun<'_> {
         // The event for its last output may not have been polled yet, so the read is forced.
         self.endpoint_mut(endpoint).mark_ready(Channel::Stdout);
         self.read_messages(endpoint)?;
-        // Its last reply may have triggered a fault, which has killed it with its node.
+        // Its last reply may have triggered a fault that has killed the whole node. Only such a
+        // kill clears `pid`, and the process is then started again with its node.
         let was_killed_by_fault = self.endpoint(endpoint).pid().is_none();
         if was_killed_by_fault {
             return Ok(());

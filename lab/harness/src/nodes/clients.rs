@@ -2,19 +2,22 @@
 //!
 //! A client has at most one request in flight, and always calls the same node. Its *position* in
 //! [`Clients::all`] never changes. Its name, such as `c7`, does: after an unknown outcome it
-//! continues under a new name, because its old request may still take effect.
+//! continues under a new name. Its old request may still take effect, and the checker allows only
+//! one open request for each name.
 //!
 //! The positions form three groups, in this order:
 //!
-//! 1. One client for each node, at the node's position. It sends `init`, the workload's setup and
-//!    the final reads.
-//! 2. The clients of the load, as many as `--concurrency` says.
-//! 3. One [reader](super::readers) for each node, if the run has readers.
+//! 1. One client for each node, at the node's position. It prepares the node with `init` and the
+//!    workload's setup. It also sends the *final reads*, which ask for the data after all faults.
+//! 2. The clients of the *load*, which send the workload's requests. `--concurrency` is their
+//!    number.
+//! 3. One [reader](super::readers) for each node, if the run has readers. A *reader* only reads,
+//!    and only during faults. It can see a stale read while the other clients hang in writes.
 //!
-//! The *final reads* ask the nodes for their data after all faults have ended. A *reader* is a
-//! client that only reads, and only during faults. A client's *endpoint* is the process that gets
-//! its requests: its node, or with `--server` one of that node's
-//! [client processes](super::client_processes).
+//! A client's *endpoint* is the number of the process that gets its requests. With `--bin` that is
+//! the node itself. With `--server` it is one of the node's
+//! [client processes](super::client_processes), which translate requests for the server. The
+//! endpoints go to the nodes in turn: with three nodes, node 1 has the endpoints 1, 4, 7 and so on.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -43,11 +46,13 @@ pub(super) struct Client {
     pub(super) endpoint: usize,
     /// The number in its current name.
     pub(super) number: u64,
+    /// The `msg_id` of its last request under its current name; 0 before the first.
     pub(super) last_msg_id: u64,
     pub(super) pending: Option<Pending>,
-    /// Its last request, if that did not succeed, and the reason.
+    /// Its last request and the error, if that request did not succeed. A final read is retried
+    /// from here.
     pub(super) failed: Option<(Request, String)>,
-    /// The result of its last request, if that succeeded.
+    /// The result of its last request, if that succeeded. Replicas are compared by these results.
     pub(super) answer: Option<Value>,
 }
 
@@ -88,13 +93,13 @@ pub(super) struct Clients {
 impl Clients {
     pub(super) fn new(program: &Program, schedule: &Schedule) -> Clients {
         let nodes = program.nodes.len();
-        // Readers stand in for the client processes of a server, which hang or restart during a
-        // fault. With `--bin` there are no such processes. Readers ask only during faults, and only
-        // if the run has a load.
-        let has_readers = program.server.is_some()
-            && program.workload.has_reads()
-            && program.rate > 0.0
-            && !schedule.0.is_empty();
+        let has_load = program.rate > 0.0;
+        let has_faults = !schedule.0.is_empty();
+        // Only servers need readers: their client processes hang or restart during a fault, and
+        // then send no reads. With `--bin` there are no such processes.
+        let has_readers =
+            program.server.is_some() && program.workload.has_reads() && has_load && has_faults;
+        // This is an upper limit. Only the processes that some client uses are started.
         let processes_per_node = match &program.server {
             Some(file) => file.client_processes.unwrap_or(CLIENT_PROCESSES_MAX),
             None => 1,
@@ -102,19 +107,19 @@ impl Clients {
         // A reader gets a process of its own if possible, because a write may block a process.
         let readers_have_own_process = has_readers && processes_per_node > 1;
         let load_processes_per_node = processes_per_node - usize::from(readers_have_own_process);
-        // Each client of the load gets its own process up to the limit; beyond it they share. Each
-        // node has its first process in any case.
+        // The load uses the endpoints `0..load_endpoints`: one for each client up to the limit, and
+        // beyond it the clients share. The lower bound keeps the readers' own processes apart from
+        // the nodes' first processes, which exist even if the load has fewer clients than nodes.
         let load_endpoints = program.clients.clamp(nodes, load_processes_per_node * nodes);
 
-        // The endpoint of each client, for the three groups in turn. An endpoint's number modulo
-        // the number of nodes is its node, so any `nodes` consecutive endpoints cover every node
-        // once.
+        // The endpoint of each client, for the three groups in turn. With 3 nodes, 5 clients of the
+        // load and readers, the groups get `0 1 2`, `0 1 2 3 4` and `5 6 7`.
         let mut endpoints: Vec<usize> = (0..nodes).collect();
         endpoints.extend((0..program.clients).map(|client| client % load_endpoints));
         let first_reader = endpoints.len();
         if has_readers {
             // The readers take the endpoints after those of the load, or else share the nodes'
-            // first processes.
+            // first processes. Any `nodes` consecutive endpoints cover every node once.
             let first = if readers_have_own_process { load_endpoints } else { 0 };
             endpoints.extend(first..first + nodes);
         }
@@ -149,7 +154,8 @@ impl Clients {
         self.next_number += 1;
     }
 
-    /// Whether no operation of the history is in flight. `init` and the setup do not count.
+    /// Whether no request of the workload is in flight. `init` and the setup do not count, because
+    /// the history of operations does not record them.
     pub(super) fn are_idle(&self) -> bool {
         self.all
             .iter()

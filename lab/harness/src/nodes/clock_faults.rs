@@ -1,5 +1,6 @@
 //! The fault `clock`: decides when each server's wall clock is wrong, and records whether the fault
-//! has had an effect. [`super::clocks`] shifts the clocks.
+//! has had an effect. The *skew* is the size of the error. [`super::clocks`] shifts the clocks,
+//! with a library that replaces the time functions of the C library.
 //!
 //! A shifted clock that the server never sees tests nothing. So a fault counts only if the node has
 //! read the shifted clock, and none of the server's processes bypasses it. A Go program, for
@@ -38,17 +39,21 @@ impl ProgramRun<'_> {
     /// Gives each clock the offset that the present faults demand, and notes which faults a server
     /// has seen.
     pub(super) fn update_clocks(&mut self, now: Duration) -> Step {
+        // A run has `clocks` only if its schedule has a `clock` fault.
         let Some(clocks) = &mut self.clocks else { return Ok(()) };
         let nodes_that_read = clocks.take_nodes_that_read();
         for (node, server) in self.servers.iter().enumerate() {
+            // Without an active fault the offset is 0, which also corrects the clock after a fault.
             let mut offset = 0;
             if let Some(fault_index) = self.nemesis.active_fault(FaultKind::Clock, node) {
                 let fault = &mut self.nemesis.started[fault_index];
                 offset = offset_seconds(fault, now);
-                // The reads happened since the last call, and so under the offset that was set
-                // then.
+                // The node has read its clock before this call. So it has seen the old offset,
+                // which is still 0 if the fault has only just started.
                 let has_read_skew = clocks.offsets[node] != 0 && nodes_that_read.contains(&node);
-                // The search for a bypass reads `/proc`, so it comes last.
+                // That read may come from a helper, such as the start script, while the server
+                // itself bypasses the shift. The search for a bypass reads `/proc` and is slow, so
+                // it comes last, and stops once the fault has an effect.
                 if has_read_skew
                     && fault.report.effect.is_none()
                     && server.pid().is_some_and(|pid| find_bypass(pid).is_none())
@@ -75,7 +80,8 @@ impl ProgramRun<'_> {
             return;
         }
         // No target has seen the skew, so the first one serves as the example. A fault has no
-        // target if the moment that it waited for never came, and the report says that already.
+        // target if it waited in vain for an event, such as a new leader. The report says that
+        // already.
         let Some(&node) = fault.targets.first() else { return };
         let reason = match self.servers[node].pid() {
             Some(pid) => find_bypass(pid)
@@ -83,6 +89,7 @@ impl ProgramRun<'_> {
             None => "the server was down".to_owned(),
         };
         let text = format!("the clock skew did not reach {}: {reason}", self.nodes[node].name);
+        // A miss becomes a warning, or makes the verdict unknown if no `clock` fault has worked.
         self.nemesis.misses.push((FaultKind::Clock, text));
     }
 }

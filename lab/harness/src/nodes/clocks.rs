@@ -4,6 +4,8 @@
 //! The library is preloaded into the server, and reads the node's offset from a file at each call
 //! of a clock function. The monotonic clock stays right, as it does when an administrator or NTP
 //! sets the time.
+//!
+//! Those reads of the file also show that a node has asked for the time, so inotify watches them.
 
 use std::collections::HashSet;
 use std::fs;
@@ -17,7 +19,8 @@ const LIBRARY_VARIABLE: &str = "SYNOD_LIBFAKETIME";
 /// The variant of the library that is safe with threads.
 const LIBRARY: &str = "libfaketimeMT.so.1";
 
-/// The type and the owner of the ELF note that marks a program written in Go.
+/// The bytes that mark an executable as written in Go. They are part of the ELF note with Go's
+/// build ID: the note's type, 4, as a little-endian `u32`, and its owner, "Go", padded to 4 bytes.
 const GO_NOTE: &[u8] = b"\x04\0\0\0Go\0\0";
 
 /// How much of the start of an executable is searched for [`GO_NOTE`]. Linkers put notes near the
@@ -26,6 +29,7 @@ const HEADER_BYTES: u64 = 64 << 10;
 
 /// Finds libfaketime. The error says how to get it.
 pub(super) fn find_library() -> Result<PathBuf, String> {
+    // A wrong path in the variable is an error, so that no other copy is used unnoticed.
     if let Some(path) = std::env::var_os(LIBRARY_VARIABLE).map(PathBuf::from) {
         return if path.is_file() {
             Ok(path)
@@ -59,13 +63,16 @@ pub(super) struct Clocks {
 impl Clocks {
     /// Creates the directory `clocks` in the directory of a run. All clocks start out right.
     pub(super) fn create(run: &Path, nodes: usize) -> anyhow::Result<Clocks> {
+        // The path is absolute, because each server runs in a directory of its own.
         let directory = std::path::absolute(run.join("clocks"))?;
-        // LD_PRELOAD is a list, and has no way to quote its separators.
+        // LD_PRELOAD is a list, and has no way to quote its separators. The run's directory is
+        // inside that of `--store`, so the error names this flag.
         anyhow::ensure!(
             !directory.to_string_lossy().contains([' ', ':']),
             "the path of --store must have no space or colon"
         );
         fs::create_dir(&directory)?;
+        // The servers load a copy of the library, because it needs a patch.
         let mut library = fs::read(find_library().map_err(anyhow::Error::msg)?)?;
         hide_clock_nanosleep(&mut library);
         fs::write(directory.join(LIBRARY), library)?;
@@ -90,7 +97,7 @@ impl Clocks {
         command.env("FAKETIME_TIMESTAMP_FILE", self.directory.join(node.to_string()));
         // Without a cache, a new offset applies at once, and each reading of the clock is seen.
         command.env("FAKETIME_NO_CACHE", "1");
-        // The times of files and the monotonic clock stay right.
+        // Setting a real clock changes neither the times of existing files nor the monotonic clock.
         command.env("NO_FAKE_STAT", "1").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         // This turns off the library's "monotonic fix", which would make timed waits on the
         // monotonic clock return at once.
@@ -105,7 +112,8 @@ impl Clocks {
     /// Puts a node's clock so many seconds ahead of the real time.
     pub(super) fn set(&mut self, node: usize, seconds: i64) -> std::io::Result<()> {
         self.offsets[node] = seconds;
-        // A server must never read half of the file, so it is replaced in one step.
+        // A server must never read half of the file, so it is replaced in one step. The sign is
+        // always written, because it tells libfaketime that the number is an offset.
         let draft = self.directory.join("draft");
         fs::write(&draft, format!("{seconds:+}\n"))?;
         fs::rename(draft, self.directory.join(node.to_string()))
@@ -119,9 +127,11 @@ impl Clocks {
 /// though it leaves that clock alone. The call then fails with `EINVAL`, which would crash a
 /// correct server: `time.sleep` of Python 3.11 raises an exception.
 fn hide_clock_nanosleep(library: &mut [u8]) {
+    // The names in an ELF file are separated by zero bytes, so this matches only the whole name.
     const NAME: &[u8] = b"\0clock_nanosleep\0";
     // The names of the dynamic symbols come before all other strings of the file. So the first
-    // match is the symbol, and it becomes `_lock_nanosleep`.
+    // match is the symbol. It becomes `_lock_nanosleep`, which has the same length, so no offset
+    // in the file changes.
     if let Some(start) = library.windows(NAME.len()).position(|bytes| bytes == NAME) {
         library[start + 1] = b'_';
     }
@@ -146,6 +156,8 @@ pub(super) fn find_bypass(root: u32) -> Option<String> {
         }
         has_server = true;
         let name = fs::read_to_string(process.join("comm")).unwrap_or_default();
+        // Go is checked first. A static Go program has not loaded the library either, but loading
+        // it would not help.
         if is_written_in_go(&process) {
             return Some(format!("{} is written in Go, which bypasses libfaketime", name.trim()));
         }
@@ -160,7 +172,8 @@ pub(super) fn find_bypass(root: u32) -> Option<String> {
     if has_server { None } else { Some("the server had no socket open".to_owned()) }
 }
 
-/// Whether the process with this directory in `/proc` has a socket open.
+/// Whether the process with this directory in `/proc` has a socket open. It is false if the process
+/// cannot be inspected, for example because it has exited.
 fn has_socket(process: &Path) -> bool {
     let Ok(descriptors) = fs::read_dir(process.join("fd")) else { return false };
     let mut targets = descriptors.flatten().filter_map(|entry| fs::read_link(entry.path()).ok());
@@ -197,11 +210,14 @@ mod reads {
 
         /// The nodes that have read their offset since the last call.
         pub(super) fn take(&self) -> HashSet<usize> {
+            // The reader refills the buffer as needed. It returns an error when no event is left,
+            // because the descriptor does not block.
             let mut buffer = [MaybeUninit::uninit(); 4096];
             let mut reader = Reader::new(&self.0, &mut buffer);
             let mut nodes = HashSet::new();
             while let Ok(event) = reader.next() {
-                // The library is in the same directory, but its name is no number.
+                // The name of an offset file is its node's number. This skips reads of the library,
+                // which is in the same directory.
                 if let Some(name) = event.file_name()
                     && let Ok(name) = name.to_str()
                     && let Ok(node) = name.parse()

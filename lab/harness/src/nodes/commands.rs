@@ -1,16 +1,22 @@
-//! The faults that a server file defines: a command `run` that starts the fault on a node, and a
-//! command `undo` that ends it. An [`Execution`] tracks both for one node.
+//! The faults that the user defines in the *server file*, the YAML file of `--server`. Each has a
+//! shell command `run` that starts the fault on a node, and an optional command `undo` that ends
+//! it. An [`Execution`] tracks both for one node, and its `progress` takes these steps:
 //!
-//! Commands run beside the load. A fault stays active until its commands have ended on all its
-//! nodes, which may be after the time that the schedule gives.
+//! ```text
+//! Running (run) -> AwaitsUndo -> Running (undo) -> Ending -> removed
+//! ```
 //!
-//! A failed `run` is recorded as a fault without effect, so that a broken script cannot make a run
-//! pass. A failed `undo` is repeated, because the cluster may need time before it accepts the
-//! command. If `undo` never succeeds, the cluster is still under the fault, and the verdict is
-//! unknown.
+//! Clients keep sending requests while a command runs. A fault stays active until its executions on
+//! all nodes have been removed, which may be after the time that the schedule gives.
 //!
-//! A command's deadline is on the *timeout clock*, which leaves out waits for a CPU. The other
-//! times are measured from the start of the run.
+//! A failed `run` is recorded as a *miss*, a fault without effect, so that a broken script cannot
+//! make a test pass. A failed `undo` is repeated, because the cluster may need time before it
+//! accepts the command. If `undo` never succeeds, the cluster is still under the fault, and the
+//! verdict is unknown.
+//!
+//! Commands have no timeout flag of their own, and use `--init-timeout`. Their deadlines are on the
+//! *timeout clock*, which leaves out waits for a CPU. The other times are measured from the start
+//! of the run.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -39,15 +45,15 @@ const EXIT_GRACE: Duration = Duration::from_millis(500);
 /// signal when its server exits.
 const KILLED_STATUS: i32 = 137;
 
-/// The exit status of a step that got SIGPIPE: 128 + 13. That signal is normal in `list | head -n
-/// 1`.
+/// The exit status of a step that got SIGPIPE: 128 + 13. That is no failure: in `list | head -n 1`,
+/// `list` gets this signal when `head` has read enough.
 const BROKEN_PIPE_STATUS: i32 = 141;
 
 /// How much of a command's output is searched for the shell's report of an unknown command.
 const SEARCHED_BYTES: u64 = 1 << 20;
 
-/// How a command has ended. The text of `Ok` and of `Err` continues a sentence that starts with the
-/// command.
+/// How a command has ended. The text continues a sentence that starts with the command, as in
+/// `Ok("succeeded")` or `Err("exited with status 1")`.
 type CommandResult = Result<&'static str, String>;
 
 /// Makes a script fail at its first step that fails. Otherwise a script whose real step has failed
@@ -59,21 +65,26 @@ fn strict_script(script: &str) -> String {
     if !has_pipeline {
         return plain;
     }
-    // `set -e` sees only the last stage of a pipeline, and Debian's `sh` has no `pipefail`. So the
-    // script runs in bash, if that is installed. The trap acts like `set -e`, but forgives SIGPIPE,
-    // and `-E` makes functions and subshells inherit it. With `xpg_echo`, bash expands backslashes
-    // as that `sh` does. The word `sh` after the script is its `$0`, as it is without bash.
+    // `set -e` sees only the last stage of a pipeline, so `false | cat` would pass. `pipefail`
+    // fixes that, but Debian's `sh` lacks it. So the script runs in bash if that is installed, and
+    // otherwise falls back to `plain`.
+    //
+    // With `pipefail`, `set -e` would also stop at a harmless SIGPIPE. This trap replaces it, and
+    // exits after every other failure.
     let trap = format!(
         "trap 'synod_status=$?; [ $synod_status = {BROKEN_PIPE_STATUS} ] || exit $synod_status' ERR"
     );
     let in_bash = quoted(&format!("{trap}; {script}"));
+    // `-E` makes functions and subshells inherit the trap. The rest hides the change of shell from
+    // the script: `xpg_echo` makes `echo` expand backslashes as Debian's `sh` does, and `sh "$@"`
+    // keeps `$0` and the arguments.
     format!(
         "if command -v bash >/dev/null; then exec bash -E -o pipefail -O xpg_echo -c {in_bash} sh \"$@\"; fi\n{plain}"
     )
 }
 
-/// Finds the shell's report of an unknown command in a log, from the byte `offset` on. A script
-/// continues after such a command if it is in a condition or an argument, as in `echo $(mistyped)`.
+/// Finds the shell's report of an unknown command in a log, from the byte `offset` on. The exit
+/// status does not always show that mistake: `echo $(mistyped)` succeeds even with `set -e`.
 fn find_unknown_command(log: &Path, offset: u64) -> Option<String> {
     let mut file = File::open(log).ok()?;
     file.seek(SeekFrom::Start(offset)).ok()?;
@@ -118,12 +129,14 @@ impl<'a> ProgramRun<'a> {
         self.trial.directory.join(format!("node-logs/{}.fault-{name}.log", self.nodes[node].name))
     }
 
-    /// Starts a script of the fault with this name, among the processes of a node's server.
+    /// Starts a script of the fault with this name. It joins the namespaces of the node's server,
+    /// so that it can signal that server by its process ID.
     fn spawn_command(&self, script: &str, name: &str, node: usize) -> anyhow::Result<Progress> {
         let path = self.command_log(name, node);
         let log = File::options().create(true).append(true).open(&path);
         let log = log.with_context(|| format!("cannot write {}", path.display()))?;
         let directory = &self.nodes[node].directory;
+        // Earlier commands of this fault share the log, and their errors must not count again.
         let log_offset = log.metadata()?.len();
         let script = strict_script(script);
         let mut command =
@@ -134,7 +147,8 @@ impl<'a> ProgramRun<'a> {
         let deadline = self.timeout_clock() + self.program.init_timeout;
         Ok(match process {
             Ok(process) => Progress::Running { process, deadline, log_offset },
-            // No process can join the namespaces of a server that is exiting.
+            // This fails only the command, and not the whole test, because it can happen by chance:
+            // no process can join the namespaces of a server that is exiting.
             Err(error) => Progress::NotStarted(error),
         })
     }
@@ -142,11 +156,14 @@ impl<'a> ProgramRun<'a> {
     /// Collects the commands that have ended, and starts the `undo` commands that are due.
     pub(super) fn advance_commands(&mut self) -> Step {
         let now = self.now();
+        // The list is taken out of `self`, because the steps below borrow `self` too. Each
+        // execution that continues is put back.
         for mut execution in std::mem::take(&mut self.executions) {
             let fault_end = self.nemesis.started[execution.fault_index].report.to;
             match execution.progress {
                 // The execution is dropped, which lets its fault end.
                 Progress::Ending(time) if now >= time => continue,
+                // `undo` waits for the fault's scheduled end, and a retry also for its own `time`.
                 Progress::AwaitsUndo(time) if now >= time.max(fault_end) => {
                     self.start_undo(&mut execution, now)?;
                 }
@@ -202,8 +219,8 @@ impl<'a> ProgramRun<'a> {
         log_offset: u64,
     ) -> CommandResult {
         match status.code() {
-            // A script whose last pipeline got SIGPIPE has that status, although the trap forgives
-            // it.
+            // The trap in `strict_script` lets a script continue after SIGPIPE. But if that happens
+            // in its last step, the script still exits with this status.
             Some(0 | BROKEN_PIPE_STATUS) => {
                 let log = self.command_log(self.fault_kind_of(execution).name(), execution.node);
                 match find_unknown_command(&log, log_offset) {
@@ -219,7 +236,8 @@ impl<'a> ProgramRun<'a> {
     }
 
     /// Judges a command that was killed. A command that stops its server dies with that server, and
-    /// has done its job. A command that a built-in fault has killed may not have.
+    /// has done its job. But if a built-in fault such as `kill` holds the node down, that fault has
+    /// killed the command, perhaps before it had any effect.
     fn result_of_kill(&self, node: usize) -> CommandResult {
         if self.is_held_down(node) {
             return Err("was killed by another fault".to_owned());
@@ -234,7 +252,8 @@ impl<'a> ProgramRun<'a> {
         self.events.mark(Kind::Fault, Some(execution.node), now, &text);
 
         let Some(undo_deadline) = execution.undo_deadline else {
-            // The command was `run`. Even if it has failed, its first steps may need `undo`.
+            // Only `undo` sets that deadline, so the command was `run`. Even if it has failed,
+            // `undo` follows, because its first steps may have taken effect.
             let fault = &mut self.nemesis.started[execution.fault_index];
             match result {
                 Ok(how) => fault.report.effect = Some(format!("its command {how}")),
@@ -247,12 +266,14 @@ impl<'a> ProgramRun<'a> {
             return;
         };
 
-        // The command was `undo`. After a failed `run` there may be nothing to undo.
+        // The command was `undo`. Its failure is accepted after a failed `run`, because there may
+        // be nothing to undo. Otherwise it is repeated until its deadline.
         if result.is_ok() || execution.has_run_failed {
             execution.progress = Progress::Ending(now + EXIT_GRACE);
         } else if self.timeout_clock() < undo_deadline {
             execution.progress = Progress::AwaitsUndo(now + UNDO_INTERVAL);
         } else {
+            // The fault ends so that the run can finish, but this entry makes the verdict unknown.
             execution.progress = Progress::Ending(now + EXIT_GRACE);
             self.nemesis.failed_undos.push(text);
         }

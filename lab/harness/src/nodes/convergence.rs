@@ -1,9 +1,12 @@
-//! Tells a late replica from one that has lost data: before the final reads, servers are read until
-//! they agree. The *final reads* ask the nodes for their data after all faults have ended.
+//! Distinguishes a late replica from one that has lost data.
 //!
-//! This applies to sets and counters, whose replicas must all return the same value in the end. An
-//! asynchronous standby, for example, may need many seconds to catch up after a partition. A final
-//! read during that time would accuse it of losing writes.
+//! After all faults have ended, the run waits for `--recovery-time`. Then the *final reads* ask the
+//! nodes for their data, and the verdict depends on them. But an asynchronous standby, for example,
+//! may need longer to catch up after a partition, and would be accused of losing writes. So before
+//! the final reads, the servers are read until they agree, for at most `--convergence-time`.
+//!
+//! This applies to sets and counters, whose replicas must all return the same value in the end.
+//! Only those workloads have a `comparable_read`.
 //!
 //! | the replicas | consequence |
 //! |---|---|
@@ -42,7 +45,8 @@ fn all_agree(reads: &[ReplicaRead]) -> bool {
 
 impl ProgramRun<'_> {
     /// How much longer than `--recovery-time` replicas may lag. It is zero for a single server,
-    /// which has no replica to wait for, and with `--bin`, which waits only `--recovery-time`.
+    /// which has no replica to wait for. It is also zero with `--bin`, where `servers` is empty,
+    /// because `--convergence-time` applies only to `--server`.
     pub(super) fn convergence_time(&self) -> Duration {
         if self.servers.len() < 2 {
             return Duration::ZERO;
@@ -53,13 +57,15 @@ impl ProgramRun<'_> {
     /// Reads all replicas until they agree, or until `--convergence-time` has passed.
     ///
     /// A replica that still changes in the last third of that time may only need longer. Then
-    /// `catching_up` is set, so that what the final reads lack does not count as lost.
+    /// `catching_up` names that replica, which turns a violation into the verdict "unknown".
     pub(super) fn await_convergence(&mut self) -> Step {
-        if self.servers.len() < 2 || self.program.workload.comparable_read().is_none() {
+        let has_replicas = self.servers.len() >= 2;
+        if !has_replicas || self.program.workload.comparable_read().is_none() {
             return Ok(());
         }
         let deadline = self.deadline_after(self.convergence_time());
         let start = self.now();
+        // The last answer of each node; `None` until its first successful read.
         let mut previous: Vec<Option<Value>> = vec![None; self.nodes.len()];
         // The node whose value has changed most recently, and when.
         let mut last_change = None;
@@ -84,6 +90,8 @@ impl ProgramRun<'_> {
                 }
                 previous[node] = Some(value);
             }
+            // The deadline is checked after the reads, so that the replicas are compared at least
+            // once, even with `--convergence-time 0`.
             if self.has_passed(deadline) {
                 let note = format!(
                     "the replicas still differ after {waited:.1} s; if yours may lag longer, raise --convergence-time"
@@ -103,11 +111,11 @@ impl ProgramRun<'_> {
         Ok(())
     }
 
-    /// Reads each node that is still part of the run, that is, whose server has not been abandoned.
-    /// Each node has a client of its own for this, whose position in `clients.all` is the node's.
+    /// Reads all replicas once. Each node has a client of its own for this, whose position in
+    /// `clients.all` is the node's.
     fn read_replicas(&mut self) -> Step<Vec<ReplicaRead>> {
-        // The first wait lets the nodes restart and frees their clients. The second one collects
-        // the answers.
+        // `settle` waits until the nodes are ready and no request is in flight. Here that frees the
+        // clients, and after the requests it collects the answers.
         self.settle()?;
         for node in 0..self.nodes.len() {
             // The answer to an earlier request must not pass for the result of this read.
@@ -123,6 +131,8 @@ impl ProgramRun<'_> {
         for node in 0..self.nodes.len() {
             // The final reads repeat a client's failed request, and must not repeat this read.
             self.clients.all[node].failed = None;
+            // The run no longer restarts an abandoned server. It never answers, so with it the
+            // replicas could never agree.
             if !self.is_abandoned(node) {
                 reads.push(ReplicaRead { node, value: self.clients.all[node].answer.take() });
             }

@@ -4,6 +4,9 @@
 //! A fault that reaches no data proves nothing. A server that keeps its data outside its node's
 //! directory, for example, survives every power loss. Such a run gets an *objection*: a reason for
 //! the verdict "unknown" in place of "valid".
+//!
+//! Each node's directory is on a simulated disk, whose `Activity` counts the node's system calls.
+//! The *load* is the phase of the run in which clients send requests.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -56,8 +59,10 @@ impl ProgramRun<'_> {
         let mut exercise = DiskExercise::default();
         for fault in self.nemesis.started.iter().filter(|fault| fault.kind.is_of_disk()) {
             exercise.faults += 1;
-            // `disk_calls` also counts the files that a fault has removed or damaged. `had_data` is
-            // set by a power loss, even if all the data was synced.
+            // `disk_calls` counts the calls that the fault has delayed or failed, and the files
+            // that it has removed or damaged. A power loss sets `had_data` instead, if the node had
+            // stored data. It need not roll anything back, because a correct node may have synced
+            // everything.
             let has_reached_data = fault.disk_calls > 0 || fault.loss.had_data;
             exercise.faults_reached += u64::from(has_reached_data);
             exercise.unsynced_bytes += fault.loss.unsynced_bytes;
@@ -66,6 +71,7 @@ impl ProgramRun<'_> {
         if exercise.faults == 0 {
             return None;
         }
+        // `disk_calls` mixes errors with delays and files, so the errors are taken from the disks.
         exercise.failed_calls = self.disk_activities().iter().map(|activity| activity.errors).sum();
         Some(exercise)
     }
@@ -74,7 +80,8 @@ impl ProgramRun<'_> {
     pub(super) fn disk_warnings(&self) -> Vec<String> {
         let activities = self.disk_activities();
         let mut warnings = Vec::new();
-        // The message about misplaced data names the outside files too.
+        // Files outside the nodes' directories get one warning at most. The message about misplaced
+        // data names them already, so they get their own message only without it.
         warnings.extend(misplaced_data(&activities).or_else(|| outside_files(&activities)));
         // A disk lists the reasons why it could not track some changes, which a power loss then
         // cannot roll back. Several nodes may give the same reason.
@@ -86,16 +93,17 @@ impl ProgramRun<'_> {
         warnings
     }
 
-    /// Why the disk faults of a run prove nothing, if that is so.
+    /// Why the disk faults of a run prove nothing, if that is so. Either the nodes keep their data
+    /// where the faults cannot reach it, or no fault came at a time when it could hit data.
     pub(super) fn disk_objection(&self) -> Option<TrialVerdict> {
         let exercise = self.disk_exercise()?;
         let activities = self.disk_activities();
         if let Some(reason) = misplaced_data(&activities) {
-            // A Maelstrom node that writes no file at all may keep its data in a service such as
-            // `lin-kv`, which is no mistake. A server has no services, and a node that writes
-            // outside its directory evidently uses files.
-            let needs_files = !self.servers.is_empty() || outside_files(&activities).is_some();
-            if !needs_files {
+            // A program of `--bin` that writes no file at all may keep its data in a key-value
+            // store that the test provides, such as `lin-kv`. That is no mistake, and gets only a
+            // warning. A server has no such store, and so must use files.
+            let may_use_service = self.servers.is_empty() && outside_files(&activities).is_none();
+            if may_use_service {
                 return None;
             }
             return Some(TrialVerdict::new(Validity::Unknown, reason));
@@ -137,6 +145,8 @@ fn misplaced_data(activities: &[Activity]) -> Option<String> {
     if activities.is_empty() || has_data_inside {
         return None;
     }
+    // Here the nodes have either written nothing inside, or have written both inside and outside
+    // without a sync. The second case always has outside files to name.
     let missing = if has_written { "synced a file" } else { "wrote" };
     Some(match outside_files(activities) {
         Some(outside) => {

@@ -5,11 +5,16 @@
 //! a sync in progress (the aim `mid-write`), or for an acknowledgement (the aim `ack`).
 //!
 //! The aim `ack` looks for a mistake in group commits. A server starts a sync for write A, appends
-//! write B during that sync, and then acknowledges both, although the sync covers only A. To catch
-//! that, syncs are slowed, so that a B arrives. After the first acknowledgement the next sync is
-//! held back, and the power fails when B has had the time to be acknowledged too.
+//! write B during that sync, and then acknowledges both, although the sync covers only A. Three
+//! steps catch that:
 //!
-//! A `fault_index` is a fault's position among the started ones.
+//! 1. While the fault is armed, syncs are slowed, so that a B arrives during one.
+//! 2. At the acknowledgement of A, the node's `power_due` is set to a moment later. Until then its
+//!    syncs are held back, so that B stays unsynced while it is acknowledged.
+//! 3. At `power_due` the power fails, and B is lost.
+//!
+//! The run's `nemesis` holds the armed and the started faults, and a `fault_index` is a position
+//! among the started ones. The *load* is the phase of a run in which clients send requests.
 //!
 //! The durations in this file are rules of thumb. Longer delays widen the window that a fault aims
 //! at, but let fewer requests through.
@@ -41,7 +46,8 @@ const SYNC_BEFORE_ACK: Duration = Duration::from_millis(50);
 /// How long a power loss lets further acknowledgements follow the first, while no sync completes.
 const ACK_WINDOW: Duration = Duration::from_millis(80);
 
-/// How long a power loss still waits for an acknowledgement after all clients have started.
+/// A power loss ignores acknowledgements while client processes are starting. Once all of them have
+/// started, it waits at least this long for one.
 const WAIT_AFTER_CLIENTS_START: Duration = Duration::from_secs(1);
 
 /// What the syncs and writes of a `disk-error` fault do. Each entry is equally likely.
@@ -67,19 +73,17 @@ fn awaits_ack(armed: &ArmedFault) -> bool {
 }
 
 impl ProgramRun<'_> {
-    /// Starts a fault that waits for this acknowledgement of an update.
-    ///
-    /// A group commit acknowledges several writes at once, and the first one is the most likely to
-    /// be durable. So a power loss waits for the others, if there are any.
+    /// Handles a node's acknowledgement of an update. An armed fault of any kind with the aim `ack`
+    /// starts now, but a power loss may wait for the rest of a group commit.
     pub(super) fn on_acknowledgement(&mut self, node: usize) -> Step {
-        // Power losses skip this acknowledgement if the node's power is about to fail already. They
-        // also skip it while extra client processes are still starting, because without those
-        // clients no writes would arrive together. Other faults may use it.
-        if self.nodes[node].power_due.is_some() || self.awaits_extra_clients() {
+        // A power loss ignores this acknowledgement in two cases. Either it has chosen its time
+        // already, or client processes are still starting, so that too few writes arrive together.
+        let has_power_loss_due = self.nodes[node].power_due.is_some();
+        if has_power_loss_due || self.awaits_extra_clients() {
             return self.trigger_fault(&Aim::Ack, node, |armed| !awaits_ack(armed));
         }
-        // Without another update in flight on this node, no further acknowledgement can follow, so
-        // the power fails at once.
+        // The first write of a group commit is the one that its sync covers. So the power fails
+        // only after the node has had the time to acknowledge its other updates, if it has any.
         let has_more_updates = self
             .clients
             .all
@@ -93,16 +97,28 @@ impl ProgramRun<'_> {
     }
 
     /// Whether a power loss waits for an acknowledgement in a run with `--server`. Only such a run
-    /// gets the search for mistakes in group commits. With `--bin`, the power fails at the first
-    /// acknowledgement.
+    /// gets the search for mistakes in group commits. With `--bin` the power fails at the first
+    /// acknowledgement, before the node's next message is routed. That also catches a node that
+    /// acknowledges before it replicates.
     fn is_server_power_loss_awaiting_ack(&self) -> bool {
         !self.servers.is_empty() && self.nemesis.armed.iter().any(awaits_ack)
     }
 
     /// Starts the power losses whose [`ACK_WINDOW`] has passed.
     pub(super) fn cut_power_after_acks(&mut self, now: Duration) -> Step {
-        // An armed fault starts anyway at its deadline. That must not happen while it is being held
-        // back on purpose.
+        self.extend_waits_for_ack(now);
+        for node in 0..self.nodes.len() {
+            if self.nodes[node].power_due.is_some_and(|due| due <= now) {
+                self.nodes[node].power_due = None;
+                self.trigger_fault(&Aim::Ack, node, awaits_ack)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Postpones the deadlines of power losses in the two cases in which `on_acknowledgement` holds
+    /// them back. At its deadline, an armed fault stops waiting and starts anyway.
+    fn extend_waits_for_ack(&mut self, now: Duration) {
         let are_clients_starting = self.awaits_extra_clients();
         for armed in self.nemesis.armed.iter_mut().filter(|armed| awaits_ack(armed)) {
             if are_clients_starting {
@@ -111,13 +127,6 @@ impl ProgramRun<'_> {
                 armed.deadline = armed.deadline.max(now + ACK_WINDOW);
             }
         }
-        for node in 0..self.nodes.len() {
-            if self.nodes[node].power_due.is_some_and(|due| due <= now) {
-                self.nodes[node].power_due = None;
-                self.trigger_fault(&Aim::Ack, node, awaits_ack)?;
-            }
-        }
-        Ok(())
     }
 
     /// The calls that a node's disk has seen. All counts are 0 in a run without disk faults.
@@ -150,7 +159,8 @@ impl ProgramRun<'_> {
         self.nodes[node].disk.as_ref().expect("a run with disk faults has disks")
     }
 
-    /// Credits the active faults of a node with its syncs and errors since the last count.
+    /// Adds a node's new syncs and errors to the faults that have delayed or caused them, for the
+    /// report. A disk has only totals, so `counted_activity` keeps the totals of the last call.
     fn count_affected_calls(&mut self, node: usize, activity: &Activity) {
         let before = &self.nodes[node].counted_activity;
         if let Some(fault_index) = self.nemesis.active_fault(FaultKind::SlowDisk, node) {
@@ -167,6 +177,8 @@ impl ProgramRun<'_> {
     fn disk_condition(&self, node: usize, sync_target: Option<usize>) -> Condition {
         // The disk counts calls under load separately, because what a node writes while it starts
         // may be only settings, and does not show that it keeps its data here.
+        // With `--server`, `stage` is that of the node's client process, which may be restarting
+        // while the server works. So it is enough that it has been ready since its last start.
         let is_serving = match self.servers.get(node) {
             Some(server) => server.has_served,
             None => self.nodes[node].stage == Stage::Ready,
@@ -174,14 +186,13 @@ impl ProgramRun<'_> {
         let is_under_load = self.phase != Phase::Startup && is_serving;
         let mut condition = Condition { is_under_load, ..Condition::default() };
 
-        // A slow disk keeps its own delay, which is long enough for an armed power loss too. The
-        // wait for a sync slows only its target. The wait for an acknowledgement slows every node,
-        // because any of them may send the next one.
         if let Some(mut rng) = self.rng_of_active_fault(FaultKind::SlowDisk, node) {
+            // This delay is long enough for an armed power loss too, so it takes precedence.
             condition.sync_delay = rng.span(SHORTEST_SLOW_SYNC, LONGEST_SLOW_SYNC);
         } else if sync_target == Some(node) {
             condition.sync_delay = AWAITED_SYNC;
         } else if self.is_server_power_loss_awaiting_ack() {
+            // This slows every node, because any of them may send the next acknowledgement.
             condition.sync_delay = SYNC_BEFORE_ACK;
         }
         // A sync that completes before the power fails would hide an early acknowledgement. The
@@ -227,14 +238,17 @@ impl ProgramRun<'_> {
             .with_context(|| format!("cannot roll back the files of {}", self.nodes[node].name))?;
         // Killing a node takes time, and the report must not end the fault before its effect.
         fault.report.to = fault.report.to.max(now);
+        // One fault may hit several nodes, so the losses add up. `names` counts the creations,
+        // removals and renames that were rolled back.
         fault.loss.writes += loss.writes;
         fault.loss.names += loss.names;
         fault.loss.unsynced_bytes += loss.unsynced_bytes;
-        // `had_data` says that the fault has tested something, and normally needs a write under
-        // load. During the first start, the files that the server sets up are what the fault tests.
-        // `loss.names` counts the creations, removals and renames that were rolled back.
+        // `had_data` says that the fault has tested something. The disk sets it only after a write
+        // or a sync under load. But a power loss before the load is meant to test the files that a
+        // node creates at its first start, so there any file counts.
         let has_files = activity.writes > 0 || loss.names > 0;
-        fault.loss.had_data |= loss.had_data || (self.phase == Phase::Startup && has_files);
+        let has_hit_first_start = self.phase == Phase::Startup && has_files;
+        fault.loss.had_data |= loss.had_data || has_hit_first_start;
         for line in &loss.details {
             self.events.mark(Kind::Fault, Some(node), now, line);
         }
@@ -246,8 +260,8 @@ impl ProgramRun<'_> {
     pub(super) fn erase_files(&mut self, node: usize) -> anyhow::Result<u64> {
         self.switch.machines.reboot(node)?;
         let node = &self.nodes[node];
-        // Unsynced changes are settled first, or a later power loss could bring a file back when it
-        // rolls them back.
+        // The disk is synced first. Otherwise a later power loss would roll back the unsynced
+        // changes from before the erasure, and could so bring a file back.
         if let Some(disk) = &node.disk {
             disk.sync();
         }

@@ -1,9 +1,10 @@
-//! Finds the environment variables that shape a run, so that its replay command can set them.
+//! Finds the environment variables that may affect a run. The report prints a *replay command* that
+//! repeats the run, and that command must set these variables to work in another shell.
 //!
 //! Nothing tells which variables a process reads, so this is a guess. A variable counts if it is
-//! set, and if its name is a word in a command of the server file or in a script that the test
-//! seems to run. With `start: ./start.sh`, a `$CACHE_SIZE` in that script is found. A variable that
-//! only a compiled program reads is not.
+//! set, and if its name is a word in a script that the test seems to run, or in a command of the
+//! *server file*, the YAML file of `--server`. With `start: $HERE/start.sh`, a `$CACHE_SIZE` in
+//! that script is found. A variable that only a compiled program reads is not.
 
 use std::collections::BTreeSet;
 use std::io::Read;
@@ -16,7 +17,8 @@ use super::variables::PROXY_VARIABLES;
 /// How much of a script `synod test` searches for the names of environment variables.
 const SCRIPT_BYTES_MAX: u64 = 1 << 20;
 
-/// Variables that a replay need not set, because every shell has them or the test sets them itself.
+/// Variables that a replay need not set. Every shell has those of the first line, and the test
+/// itself sets those of the second.
 const AMBIENT: &str = "HOME HOSTNAME LANG LC_ALL LOGNAME OLDPWD PATH PWD SHELL SHLVL TERM TMPDIR USER \
     ADDRESS ADDRESSES HERE NODE NODES NUMBER PEERS SYNOD SYNOD_DATA_DIR SYNOD_WORKLOAD";
 
@@ -25,7 +27,8 @@ impl Program {
     /// scripts mention.
     pub(super) fn mentioned_variables(&self) -> Vec<String> {
         let mut texts = Vec::new();
-        // Any word may name a script. Those that do not are skipped when the files are read.
+        // The program, each of its arguments and each word of a command may be a script, as in
+        // `--bin python3 node.py`. `read_script` skips those that are not.
         let mut scripts: BTreeSet<PathBuf> = self.arguments.iter().map(PathBuf::from).collect();
         scripts.insert(self.path.clone());
         if let Some(file) = &self.server {
@@ -36,6 +39,8 @@ impl Program {
         }
         texts.extend(scripts.iter().filter_map(|path| read_script(path)));
 
+        // A `$` before a name is not required, because a script may be in any language, as in
+        // Python's `os.environ["CACHE_SIZE"]`. The set removes repetitions and sorts the names.
         let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && letter != '_';
         let words: BTreeSet<&str> =
             texts.iter().flat_map(|text| text.split(is_separator)).collect();
@@ -47,7 +52,8 @@ impl Program {
     }
 }
 
-/// Each word of a shell command, as a path from the directory of the server file, which is `$HERE`.
+/// Each word of a shell command, as a path from the directory of the server file. Commands call
+/// that directory `$HERE`, so `"$HERE/start.sh"` and `start.sh` give the same path.
 fn words_as_paths(command: &str, file: &ServerFile) -> Vec<PathBuf> {
     let is_separator = |letter: char| letter.is_whitespace() || ";&|()".contains(letter);
     let mut paths = Vec::new();
@@ -64,7 +70,7 @@ fn is_setting(word: &str) -> bool {
     // This skips words such as the `1` of `$1`, and the shell's own variable `_`.
     let is_name = word.starts_with(|letter: char| letter.is_ascii_alphabetic());
     let is_ambient = AMBIENT.split(' ').any(|name| name == word);
-    // A server does not get these, so they cannot shape its run.
+    // A server does not get `http_proxy` and the like, because its network has no route to a proxy.
     let is_proxy = PROXY_VARIABLES.iter().any(|name| name.eq_ignore_ascii_case(word));
     is_name && !is_ambient && !is_proxy
 }

@@ -1,8 +1,9 @@
-//! The state of a fault of the server file on one node. [`super::commands`] advances it.
+//! The state of a user-defined fault on one node. [`super::commands`] advances it.
 //!
-//! Such a fault has two shell commands: `run` starts it, and the optional `undo` ends it. The usual
-//! order of states is `Running` (`run`), `AwaitsUndo`, `Running` (`undo`), `Ending`. After a failed
-//! `undo` it returns to `AwaitsUndo`.
+//! The user defines such a fault in the *server file*, the YAML file of `--server`, by two shell
+//! commands: `run` starts it, and the optional `undo` ends it. The usual order of states is
+//! `Running` (`run`), `AwaitsUndo`, `Running` (`undo`), `Ending`. A failed `undo` returns to
+//! `AwaitsUndo` and is repeated, because the cluster may need time before it accepts the command.
 //!
 //! Deadlines are on the timeout clock, which leaves out waits for a CPU. The other times are
 //! measured from the start of the run.
@@ -18,16 +19,18 @@ pub(super) enum Progress {
     Running {
         process: Process,
         deadline: Duration,
-        /// Where its output begins in the log of the fault.
+        /// The byte at which its output begins in the fault's log, which earlier commands share.
         log_offset: u64,
     },
-    /// A command could not be spawned.
+    /// A command could not be spawned. This state and `Killed` last only until `commands` reports
+    /// the end of the command, as it does for one that exits.
     NotStarted(std::io::Error),
     /// A command was killed with its server.
     Killed,
-    /// `undo` starts when the fault's time is over, but not before this time.
+    /// `undo` starts at the fault's scheduled end, but not before this time, which delays a retry.
     AwaitsUndo(Duration),
-    /// The fault may end at this time.
+    /// The commands are done, and the fault may end at this time. The short wait lets the run
+    /// notice that the last command has stopped the server, while the fault still excuses that.
     Ending(Duration),
 }
 
@@ -42,12 +45,14 @@ pub(super) struct Execution<'a> {
     pub(super) has_run_failed: bool,
     /// Until when a failed `undo` is repeated. It is `None` before the first `undo`.
     pub(super) undo_deadline: Option<Duration>,
-    /// The server is down, and stays down until the fault ends.
+    /// The server is down, and is not restarted until the fault ends. Either the fault has
+    /// `stop: true`, or the server has exited meanwhile, which a command may have intended.
     pub(super) holds_server: bool,
 }
 
 impl Execution<'_> {
-    /// The key of the server file that holds the present command.
+    /// The name of the present command in the server file, for messages. `undo_deadline` shows
+    /// which one it is, because the first `undo` sets that field.
     pub(super) fn key(&self) -> &'static str {
         if self.undo_deadline.is_some() { "undo" } else { "run" }
     }

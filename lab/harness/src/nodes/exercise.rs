@@ -1,5 +1,6 @@
-//! Measures what a run with servers has *exercised*, that is, really put to the test. A history
-//! without concurrency satisfies every isolation level, and so shows nothing.
+//! Measures what a run with `--server` has *exercised*, that is, really put to the test. If no two
+//! operations on the same key *overlap* in time, even a server without any locking passes, so the
+//! run shows nothing about concurrency.
 //!
 //! Such a run gets an *objection*: a reason for the verdict "unknown" in place of "valid".
 //! [`super::overlaps`] counts the concurrent operations, and [`super::disk_exercise`] does the same
@@ -17,21 +18,25 @@ const FEW_OVERLAPS: u64 = 10;
 
 impl ProgramRun<'_> {
     /// Whether the run must have overlapping operations to be valid. Only servers must: a program
-    /// of `--bin` gets the verdict that Maelstrom would give, which has no such rule. The workload
-    /// `echo` is exempt, because its requests share no data.
+    /// of `--bin` is written for the test tool Maelstrom, and gets the verdict of that tool, which
+    /// has no such rule. The workload `echo` is exempt, because its requests share no data.
     pub(super) fn needs_overlap(&self) -> bool {
         !self.servers.is_empty() && self.program.workload.name != Name::Echo
     }
 
-    /// What to change so that more operations overlap. The cases are, in order: at most one client
-    /// for each node; only one client process for each node; further processes that have all
-    /// failed; and no evident cause.
+    /// What to change so that more operations overlap. Requests reach a server through client
+    /// processes, each of which may handle only one at a time. So a node needs both several clients
+    /// and several working processes. `extra_clients` are the processes after each node's first.
     fn overlap_advice(&self) -> &'static str {
-        if self.program.clients <= self.nodes.len() {
+        let has_too_few_clients = self.program.clients <= self.nodes.len();
+        // Only a process that has failed has a time for its retry.
+        let have_all_extra_clients_failed =
+            self.extra_clients.iter().all(|client| client.retry_at.is_some());
+        if has_too_few_clients {
             "raise --concurrency, for example to 4n"
         } else if self.extra_clients.is_empty() {
             "a client process that answers one at a time cannot overlap its requests; raise client-processes in the server file"
-        } else if self.extra_clients.iter().all(|client| client.retry_at.is_some()) {
+        } else if have_all_extra_clients_failed {
             "only one client process of each node worked (see node-logs/); if the client has threads and cannot run twice, set client-processes: 1 in the server file"
         } else {
             "raise --time-limit, --rate or --concurrency, or lower --key-count"
@@ -57,8 +62,9 @@ impl ProgramRun<'_> {
         Some(format!("only {count} operations on the same keys overlapped; {advice}"))
     }
 
-    /// Warns that the bank is a weak test of disk faults. Lost transfers may cancel each other out,
-    /// or hide behind those of unknown outcome.
+    /// Warns that the workload `bank` is a weak test of disk faults, because it reads only
+    /// balances. Two lost transfers may cancel each other out, and a transfer of unknown outcome
+    /// may explain the balance that a lost one leaves.
     pub(super) fn durability_warning(&self) -> Option<String> {
         let has_disk_faults = self.trial.schedule.0.iter().any(|fault| fault.kind.is_of_disk());
         if !has_disk_faults || self.program.workload.name != Name::Bank {
@@ -68,7 +74,8 @@ impl ProgramRun<'_> {
         Some(warning.to_owned())
     }
 
-    /// What a run with servers has exercised, as one phrase for each measure.
+    /// The report's entry on what the run has exercised: a phrase for each measure, and the same
+    /// numbers as JSON. It is `None` without servers.
     pub(super) fn exercise_figure(&self, faults: &[InjectedFault]) -> Option<Figure> {
         if self.servers.is_empty() {
             return None;
@@ -87,6 +94,7 @@ impl ProgramRun<'_> {
             lines.push(format!("{hits} of {} hit", counted(faults.len() as u64, "fault")));
         }
         // A hit may still have tested too little, like a partition that ends before a failover.
+        // Its `shortcomings` then say so.
         let weak_hits = faults
             .iter()
             .filter(|fault| fault.effect.is_some() && !fault.shortcomings.is_empty())

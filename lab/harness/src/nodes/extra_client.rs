@@ -1,7 +1,12 @@
-//! With `--server`, a node has several client processes, so that its requests can overlap. An
-//! *extra client* is any of them but the first. [`super::client_processes`] starts and supervises
-//! them, and explains their numbers, the *endpoints*. The first processes of the nodes have the
-//! lowest numbers, and an endpoint's number modulo the number of nodes is its node.
+//! The state of a node's additional client processes.
+//!
+//! With `--server`, requests reach a server through *client processes*, which run a program of the
+//! user. A process may handle only one request at a time, so a node has several, and its requests
+//! can overlap. An *extra client* is any of them but the first. [`super::client_processes`] starts
+//! and supervises them.
+//!
+//! A process's number is its *endpoint*, and the endpoints go to the nodes in turn. With three
+//! nodes, 0 to 2 are their first processes, 3 to 5 their second ones, and so on.
 
 use std::path::Path;
 use std::time::Duration;
@@ -13,14 +18,16 @@ use super::program::Program;
 
 pub(super) struct ExtraClient {
     pub(super) process: NodeProcess,
-    /// When it is started or initialized again after a failure. The run does not wait for a client
-    /// that has failed.
+    /// When it gets another try after a failure, measured from the start of the run. It is `None`
+    /// before the first failure and after each successful start. While it is set, the run does not
+    /// wait for this process, which may never work.
     pub(super) retry_at: Option<Duration>,
 }
 
 impl ExtraClient {
-    /// Prepares an extra client for each endpoint that the clients use beyond those of the nodes. A
-    /// run without servers has none. `run` is the run's directory.
+    /// Prepares the extra clients in the order of their endpoints, without starting them. `clients`
+    /// are the test's senders of requests, each of which has been assigned an endpoint already.
+    /// `run` is the run's directory.
     pub(super) fn create_all(
         program: &Program,
         clients: &Clients,
@@ -29,6 +36,8 @@ impl ExtraClient {
         let nodes = program.nodes.len();
         let last_endpoint = clients.all.iter().map(|client| client.endpoint).max().unwrap_or(0);
         let mut extra_clients = Vec::new();
+        // The endpoints in use have no gaps. The range is empty if only the first processes are
+        // used, as in every run without servers.
         for endpoint in nodes..=last_endpoint {
             let name = &program.nodes[endpoint % nodes];
             // The first process logs to `n1.client.log`, the next one to `n1.client2.log`.

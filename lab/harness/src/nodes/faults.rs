@@ -1,14 +1,20 @@
 //! Executes the fault schedule: chooses each fault's targets, starts it, and undoes it.
 //!
-//! A *planned* fault waits for its time. If its aim names a moment, such as an acknowledgement, it
-//! is then *armed* until [that moment](super::aims) comes. A *started* fault is *active* until it
-//! is undone. [`Nemesis`](super::nemesis::Nemesis) holds these lists, and a `fault_index` is a
-//! position among the started faults.
+//! A fault's *aim* says how it chooses its target or its moment. A *planned* fault waits for its
+//! time. If its aim names a moment, such as an acknowledgement, it is then *armed* until
+//! [that moment](super::aims) comes. A *started* fault is *active* until it is undone.
+//! [`Nemesis`](super::nemesis::Nemesis) holds these lists, and a `fault_index` is a position among
+//! the started faults. While a fault is active, its `report.to` is its planned end.
 //!
 //! Faults overlap, so the end of one does not restart or resume a node that another still holds.
 //!
-//! A fault's *aim* says how it chooses its target or its moment. The *page* is the run's
-//! `run.html`.
+//! Two kinds of faults need special handling:
+//!
+//! - A `leader` fault isolates each new leader in turn. To wait for the next one, it arms a copy of
+//!   itself. Only such a copy has a `predecessor`.
+//! - A *command* fault runs shell commands that the user defines in the file of `--server`.
+//!
+//! The *load* is the phase in which clients send requests. The *page* is the run's `run.html`.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -34,6 +40,7 @@ const LISTED_LINKS: usize = 60;
 impl ProgramRun<'_> {
     /// Starts and ends the faults that are due.
     pub(super) fn advance_faults(&mut self, now: Duration) -> Step {
+        // A command fault can end only after its commands have, so they come first.
         self.advance_commands()?;
         self.end_faults(now)?;
         while let Some((_, fault)) = self.nemesis.planned.pop_front_if(|(at, _)| *at <= now) {
@@ -47,14 +54,14 @@ impl ProgramRun<'_> {
         }
         // This may postpone the deadlines of armed faults, so it comes before they are checked.
         self.cut_power_after_acks(now)?;
-        // A fault whose moment has not come starts anyway. The exception is an entry with a
-        // `predecessor`: it only waits to move a started `leader` fault to the next leader, and is
-        // dropped.
+        // A fault whose moment has not come starts anyway. But the copy of a `leader` fault is
+        // dropped, because its deadline is the end of the whole fault.
         let overdue: Vec<_> =
             self.nemesis.armed.extract_if(.., |armed| armed.deadline <= now).collect();
         for armed in overdue.iter().filter(|armed| armed.predecessor.is_none()) {
             self.start_fault(&armed.fault, None)?;
         }
+        // These come last, because they apply the faults that are active now.
         self.update_clocks(now)?;
         self.update_disks()
     }
@@ -68,14 +75,14 @@ impl ProgramRun<'_> {
         }
     }
 
-    /// Whether a fault on all nodes waits a little for the next acknowledgement. A power loss of
-    /// servers does, unless the load would end first: a server that syncs on a timer often has
-    /// nothing unsynced at a random moment. The wait is counted twice, as a margin, so that the
-    /// fault still starts within the load.
+    /// Whether a fault on all nodes waits a little for the next acknowledgement.
     fn waits_briefly_for_ack(&self, fault: &Fault) -> bool {
-        fault.kind == FaultKind::Power
-            && !self.servers.is_empty()
-            && fault.at + 2 * ACK_WAIT < self.trial.time_limit
+        // A server that syncs on a timer often has nothing unsynced at a random moment. Right after
+        // an acknowledgement it does, and the power loss exposes that.
+        let is_power_loss_of_servers = fault.kind == FaultKind::Power && !self.servers.is_empty();
+        // A fault that still waits when the load ends never starts. The factor 2 is a margin.
+        let has_time_to_wait = fault.at + 2 * ACK_WAIT < self.trial.time_limit;
+        is_power_loss_of_servers && has_time_to_wait
     }
 
     /// Ends all faults, and drops the rest of the schedule.
@@ -83,7 +90,7 @@ impl ProgramRun<'_> {
         self.nemesis.planned.clear();
         // Faults that still wait for their moment are reported as having no effect.
         for armed in std::mem::take(&mut self.nemesis.armed) {
-            // A `leader` fault that waits to move has been reported already.
+            // The copy of a `leader` fault needs no entry, because its predecessor has one.
             if armed.predecessor.is_some() {
                 continue;
             }
@@ -95,22 +102,25 @@ impl ProgramRun<'_> {
             };
             self.record_fault(&armed.fault, Vec::new(), format!("no node ({missing})"));
         }
+        // Moving their planned ends to now makes `end_faults` undo the active faults.
         let now = self.now();
         for &fault_index in &self.nemesis.active {
             self.nemesis.started[fault_index].report.to = now;
         }
         self.end_faults(now)?;
-        // Only faults of the server file remain, until their commands have ended. Timeouts bound
-        // that.
+        // Only command faults are still active, so the event loop runs until their commands have
+        // ended. The wait is bounded, because each command has a timeout.
         while !self.nemesis.active.is_empty() {
             self.turn(Duration::MAX)?;
         }
         Ok(())
     }
 
-    /// Starts a fault. `awaited` is the node whose moment the fault has waited for.
+    /// Starts a fault. `awaited` is the node whose moment the fault has waited for. It is `None` if
+    /// the fault has not waited, or has waited in vain.
     pub(super) fn start_fault(&mut self, fault: &Fault, awaited: Option<usize>) -> Step {
-        // The scripts of a fault of the server file do not expect to run twice at once.
+        // The scripts of a command fault do not expect to run twice at once. The skipped fault is
+        // recorded without targets, so that the report shows it.
         if self.is_command_active(fault.kind) {
             let description = "no node (the previous one has not ended)".to_owned();
             self.record_fault(fault, Vec::new(), description);
@@ -125,7 +135,8 @@ impl ProgramRun<'_> {
         };
         let fault_index = self.record_fault(fault, targets.clone(), description);
         if fault.kind == FaultKind::Power {
-            // The last node must not get the time to sync while the first is rolled back.
+            // The targets must lose power at the same instant, but their files are rolled back one
+            // by one. All are paused first, so that the last one cannot sync in the meantime.
             for &node in &targets {
                 self.pause_node(node);
             }
@@ -144,8 +155,8 @@ impl ProgramRun<'_> {
                 FaultKind::Wipe => self.wipe_node(node, fault_index)?,
                 FaultKind::Corrupt => self.corrupt_node(node, fault_index)?,
                 FaultKind::Command(name) => self.start_command(name, fault_index, node)?,
-                // The other faults take effect where messages, disks and clocks look up the active
-                // ones.
+                // The other kinds only need to be active. The code that handles messages, disks and
+                // clocks looks them up.
                 _ => {}
             }
         }
@@ -186,9 +197,11 @@ impl ProgramRun<'_> {
             (Aim::All, _) => (candidates.collect(), ""),
             (Aim::NewLeader, Some(node)) => (vec![node], " (the new leader)"),
             (Aim::MidWrite, Some(node)) => (vec![node], " (in the middle of a write)"),
+            // The only other aim that waits is `ack`.
             (_, Some(node)) => (vec![node], " (right after its acknowledgement)"),
-            // If the moment has not come, the busiest node is the best guess at the leader. A
-            // running node comes first, because the activity of a killed node fades only gradually.
+            // These aims want the leader, and without a moment the busiest node is the best guess.
+            // `activity` counts recent messages, and fades only gradually after a kill, so a
+            // running node is preferred.
             (Aim::Busiest | Aim::NewLeader | Aim::MidWrite, None) => {
                 let busiest =
                     candidates.max_by_key(|&node| (is_up(node), self.nodes[node].activity));
@@ -215,7 +228,8 @@ impl ProgramRun<'_> {
             flaps: fault.shape == Some(Shape::Flapping),
             targets,
             cuts: HashSet::new(),
-            // The fork keeps the fault's later draws from repeating those that chose its targets.
+            // `start_fault` has chosen the targets with a generator of the same seed. The fork
+            // keeps the fault's later draws from repeating those numbers.
             rng: fault.rng(self.trial.seed).fork(),
             messages: 0,
             requests: 0,
@@ -242,9 +256,11 @@ impl ProgramRun<'_> {
         let started = &self.nemesis.started;
         let executions = &self.executions;
         let is_over = |fault_index: &mut usize| {
-            // A fault of the server file lasts until its commands have ended.
-            started[*fault_index].report.to <= until
-                && executions.iter().all(|execution| execution.fault_index != *fault_index)
+            let is_due = started[*fault_index].report.to <= until;
+            // A command fault outlasts its planned end until its commands have ended.
+            let has_commands =
+                executions.iter().any(|execution| execution.fault_index == *fault_index);
+            is_due && !has_commands
         };
         let over: Vec<usize> = self.nemesis.active.extract_if(.., is_over).collect();
         for fault_index in over {
@@ -268,32 +284,36 @@ impl ProgramRun<'_> {
             self.explain_clock_fault(fault_index);
         }
         for &node in &targets {
-            // A failed disk is repaired with the machine off, so the fault ends with a power loss.
-            // That also exposes a program that ignored the error, because it loses the data that it
-            // could not sync.
             if kind == FaultKind::DiskError && self.had_disk_error(node) {
+                // A failed disk is repaired with the machine off, so the fault ends with a power
+                // loss. That also exposes a program that ignored the error, because it loses the
+                // data that it could not sync.
                 self.cut_power(node, fault_index)?;
             } else if kind == FaultKind::Pause && self.nemesis.active_fault(kind, node).is_none() {
+                // No other pause holds the node.
                 self.resume_node(node);
             }
         }
         for node in targets {
             self.restart_node(node)?;
         }
-        // The outage must not outlast the fault. It would if a TCP sender waited out its grown
-        // retransmission timeout, or if a client kept waiting for the answer to a lost `init`.
+        // The outage must not outlast the fault. TCP doubles its retransmission timeout with each
+        // loss, so the test resends the dropped segments itself.
         self.resend_dropped_segments();
+        // Likewise, a client must not wait long for the answer to an `init` that was lost.
         self.hurry_stalled_inits();
         Ok(())
     }
 
-    /// Whether a built-in fault has killed a node, and has not ended.
+    /// Whether an active fault keeps a node down. These are the kinds that start by killing it.
+    /// Command faults are not included, because `is_held_by_command` covers them.
     pub(super) fn is_held_down(&self, node: usize) -> bool {
         let kinds = [FaultKind::Kill, FaultKind::Power, FaultKind::Wipe, FaultKind::Corrupt];
         kinds.iter().any(|kind| self.nemesis.active_fault(*kind, node).is_some())
     }
 
-    /// Starts a node that is down, unless a fault keeps it so.
+    /// Starts a node that is down, unless a fault keeps it so. A server that keeps exiting or never
+    /// becomes ready is *abandoned*, and is not started again either.
     pub(super) fn restart_node(&mut self, node: usize) -> Step {
         let is_held = self.is_held_down(node) || self.is_held_by_command(node);
         // A node that has stopped because of its disk would only stop again.
@@ -324,11 +344,13 @@ impl ProgramRun<'_> {
     /// Kills a node, and returns the number of requests that this interrupts.
     pub(super) fn kill_node(&mut self, node: usize) -> Step<u64> {
         let now = self.now();
+        // A node that is down already keeps the start of its downtime.
         self.nodes[node].down_since.get_or_insert(now);
         self.stop_node(node)?;
         // Dropped TCP segments are kept to be sent again when a fault ends. Those of this node are
         // discarded, because a node that is down retransmits nothing.
         self.switch.dropped_segments.retain(|flow, _| flow.link.0 != node);
+        // An endpoint is a process that gets requests. A server has several, its client processes.
         let mut interrupted = 0;
         for endpoint in self.endpoints_of_node(node) {
             interrupted += self.disconnect(endpoint, "no reply before the node was killed")?;
@@ -345,7 +367,8 @@ impl ProgramRun<'_> {
     }
 
     fn resume_node(&mut self, node: usize) {
-        // The pause must not count as a time in which the node has refused to read its input.
+        // A node that has not read its input since `last_input` may be accused of hanging. The
+        // pause must not count towards that time.
         self.nodes[node].last_input = self.now();
         match self.servers.get_mut(node) {
             Some(server) => server.resume(),
