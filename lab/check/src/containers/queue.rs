@@ -24,6 +24,7 @@ use super::element::{Container, Element, operations_of};
 use super::interval::Interval;
 use super::queue_order::{self, Item};
 use super::sentences::{not_empty, out_of_turn, values_in_turn};
+use crate::builder::are_one_call;
 use crate::explain::words;
 use crate::history::{History, ModelKind, Time};
 use crate::sort;
@@ -55,7 +56,7 @@ pub(super) fn judge(history: &History, mut container: Container) -> Checked {
             window.start = after_drained_elements;
         }
         let Some(empty) = queue.first_empty_moment(&cover, window) else {
-            return queue.never_empty(take);
+            return queue.never_empty(take, window);
         };
         removed = removed.max(empty.removed_leftovers);
         empty_items.push(Item::empty_take(take, empty.moment));
@@ -204,44 +205,73 @@ impl Queue<'_> {
     }
 
     /// The violation of step 2: `take` found nothing, although the queue was never empty during it.
-    fn never_empty(&self, take: u32) -> Checked {
-        let window = Interval::of(&self.history.operations[take as usize]);
-        let taken = self.container.taken_elements();
-        let unknown_takes = self.unknown_takes_until(window.end);
-        let mut chain = covering_chain(&taken, window);
-        // The stay of a leftover is evidence only if no unknown take can have ended it.
-        if chain.is_none() && unknown_takes == 0 {
-            let all: Vec<&Element> = self.container.elements.iter().collect();
-            chain = covering_chain(&all, window);
-        }
-        if let Some(chain) = chain {
+    /// `window` is the time in which the take can have taken effect. For the last take of a drain,
+    /// it may start later than the call.
+    fn never_empty(&self, take: u32, window: Interval) -> Checked {
+        let call = Interval::of(&self.history.operations[take as usize]);
+        if let Some(chain) = self.chain_throughout(call) {
             let mut operations = operations_of(&chain);
             operations.push(take);
             return Checked::impossible(operations, not_empty(self.history, take, &chain));
         }
 
-        // At each moment that no taken element covers, the leftovers outnumber the unknown takes.
-        // So the evidence needs all three: the leftovers, the unknown takes, and the taken elements
-        // whose stays overlap the window. The empty take of a drain also gets here if the queue can
-        // be empty only before the drain has taken its elements, because `window` is the time of
-        // the whole call.
-        let inside = self.first_leftovers(self.leftovers_before(window.end));
-        let mut operations = operations_of(&inside);
-        operations.extend(&self.container.unknown_takes[..unknown_takes]);
-        for element in taken {
-            let Some(stay) = element.stay() else { continue };
-            if stay.start < window.end && window.start < stay.end {
-                operations.extend(element.operations());
+        let mut operations = vec![take];
+        let mut found_nothing = words::clause(self.history, take);
+        // The queue may have been empty early in a drain, before the drained elements were put. So
+        // those elements are part of the evidence.
+        if window.start > call.start {
+            operations.extend(operations_of(&self.drained_before(take)));
+            found_nothing += " at the end of a drain";
+            if let Some(chain) = self.chain_throughout(window) {
+                operations.extend(operations_of(&chain));
+                let reason = format!(
+                    "{found_nothing}, although another element was always there once the drained \
+                     elements were enqueued: {}",
+                    values_in_turn(self.history, &chain)
+                );
+                return Checked::impossible(operations, reason);
             }
         }
-        operations.push(take);
+
+        // At each moment that no taken element covers, the leftovers outnumber the unknown takes.
+        // So the evidence needs all three: the leftovers, the unknown takes, and the taken elements
+        // whose stays overlap the window. The sentence names the taken elements too, because the
+        // unknown takes may be enough for the leftovers alone.
+        let mut inside = self.first_leftovers(self.leftovers_before(window.end));
+        for element in self.container.taken_elements() {
+            let Some(stay) = element.stay() else { continue };
+            if stay.start < window.end && window.start < stay.end {
+                inside.push(element);
+            }
+        }
+        inside.sort_by_key(|element| element.put_time.end);
+        operations.extend(operations_of(&inside));
+        operations.extend(&self.container.unknown_takes[..self.unknown_takes_until(window.end)]);
         let reason = format!(
-            "{}, but more elements were there than dequeues of unknown outcome can have \
-             removed: {}",
-            words::clause(self.history, take),
+            "{found_nothing}, but more elements were there than dequeues of unknown outcome can \
+             have removed: {}",
             values_in_turn(self.history, &inside)
         );
         Checked::impossible(operations, reason)
+    }
+
+    /// Elements of which one was certainly in the queue at every moment of `window`.
+    fn chain_throughout(&self, window: Interval) -> Option<Vec<&Element>> {
+        let chain = covering_chain(&self.container.taken_elements(), window);
+        // The stay of a leftover is evidence only if no unknown take can have ended it.
+        if chain.is_some() || self.unknown_takes_until(window.end) > 0 {
+            return chain;
+        }
+        let all: Vec<&Element> = self.container.elements.iter().collect();
+        covering_chain(&all, window)
+    }
+
+    /// The elements of the drain that ends with `empty_take`.
+    fn drained_before(&self, empty_take: u32) -> Vec<&Element> {
+        let operation = |position: u32| &self.history.operations[position as usize];
+        let is_in_drain = |take: u32| are_one_call(operation(take), operation(empty_take));
+        let elements = self.container.elements.iter();
+        elements.filter(|element| element.take.is_some_and(is_in_drain)).collect()
     }
 
     /// The violation of step 3: two elements that were taken in the opposite order of their puts.
@@ -267,5 +297,62 @@ impl Queue<'_> {
             }
         }
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::containers::{self, Checked};
+    use crate::formats::{Options, read_all};
+
+    /// The sentence and the number of cited operations, for events as process, type, function and
+    /// value.
+    fn violation(events: &[(u32, &str, &str, &str)]) -> (String, usize) {
+        let mut text = String::new();
+        for (process, kind, f, value) in events {
+            text += &format!("{{:process {process}, :type :{kind}, :f :{f}, :value {value}}}\n");
+        }
+        let history = read_all(text.as_bytes(), "queue", &Options::default()).unwrap().remove(0);
+        let all: Vec<u32> = (0..history.operations.len() as u32).collect();
+        let Checked::Impossible(found) = containers::judge(&history, &all) else {
+            panic!("no violation");
+        };
+        (found.reason, found.operations.len())
+    }
+
+    /// The queue is empty when the drain starts, but not after 2 is enqueued.
+    #[test]
+    fn a_drain_that_stops_early_is_explained_without_unknown_takes() {
+        let (reason, cited) = violation(&[
+            (0, "invoke", "drain", "nil"),
+            (1, "invoke", "enqueue", "1"),
+            (1, "ok", "enqueue", "1"),
+            (1, "invoke", "enqueue", "2"),
+            (1, "ok", "enqueue", "2"),
+            (0, "ok", "drain", "[2]"),
+            (1, "invoke", "dequeue", "nil"),
+            (1, "ok", "dequeue", "1"),
+        ]);
+        assert!(reason.ends_with("once the drained elements were enqueued: 1"), "{reason}");
+        assert_eq!(cited, 5);
+    }
+
+    /// The unknown take can have removed 1, but only after 2 was enqueued.
+    #[test]
+    fn an_empty_take_is_explained_by_taken_elements_too() {
+        let (reason, cited) = violation(&[
+            (1, "invoke", "enqueue", "1"),
+            (1, "ok", "enqueue", "1"),
+            (0, "invoke", "dequeue", "nil"),
+            (1, "invoke", "enqueue", "2"),
+            (1, "ok", "enqueue", "2"),
+            (2, "invoke", "dequeue", "nil"),
+            (2, "info", "dequeue", "nil"),
+            (0, "ok", "dequeue", "nil"),
+            (1, "invoke", "dequeue", "nil"),
+            (1, "ok", "dequeue", "2"),
+        ]);
+        assert!(reason.ends_with("can have removed: 1, then 2"), "{reason}");
+        assert_eq!(cited, 5);
     }
 }
