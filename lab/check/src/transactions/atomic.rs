@@ -6,11 +6,16 @@
 //! - If it is a register, R must have read W's value or a newer one. So if R read it from V, then W
 //!   precedes V. If R read the initial value, the level is violated.
 //!
-//! For each reader, every writer that it saw is compared with its reads. The cost is linear in
-//! the number of transactions, but at least quadratic in the number of reads of one transaction.
+//! For each reader, every writer that it saw is compared with its reads. A large reader looks up
+//! only the keys of each writer, or a final read of all keys would take quadratic time.
 //!
 //! A *register* is a key that holds the last value written, and a *list* a key to which values are
 //! appended. To see a list is to see the writers of all its elements.
+
+use std::ops::Range;
+
+use foldhash::fast::FixedState;
+use hashbrown::HashSet;
 
 use super::edges::RequiredEdges;
 use super::facts::{Facts, INITIAL, Read};
@@ -33,6 +38,8 @@ struct SeenWriters {
     writers: Vec<u32>,
     /// By transaction. An entry is valid only for the reader that it names, so none is ever reset.
     sightings: Vec<Sighting>,
+    /// The index and each writer of the list reads that have no [`list_bit`].
+    in_later_lists: HashSet<(usize, u32), FixedState>,
 }
 
 #[derive(Clone, Copy)]
@@ -44,7 +51,7 @@ struct Sighting {
 
 /// The bit that stands for a reader's list read with this index. The bits spare a scan of each list
 /// for each writer. Only the first 64 reads have a bit; for later ones the result is 0, and their
-/// elements have to be scanned.
+/// writers are in [`SeenWriters::in_later_lists`].
 fn list_bit(index: usize) -> u64 {
     if index < u64::BITS as usize { 1 << index } else { 0 }
 }
@@ -54,21 +61,35 @@ pub(super) fn infer_edges(facts: &Facts, edges: &mut RequiredEdges) -> Result<()
     let prefixes = prefixes_by_reader(facts);
     // No transaction has this number, so all entries start as invalid.
     let nobody = Sighting { reader: u32::MAX, lists: 0 };
-    let mut seen = SeenWriters { writers: Vec::new(), sightings: vec![nobody; facts.len()] };
+    let mut seen = SeenWriters {
+        writers: Vec::new(),
+        sightings: vec![nobody; facts.len()],
+        in_later_lists: HashSet::default(),
+    };
+    let mut reads_by_key = Vec::new();
     for number in 0..facts.len() as u32 {
-        let reader =
-            Reader { facts, number, reads: facts.reads.row(number), lists: prefixes.row(number) };
+        let reads = facts.reads.row(number);
+        let lists = prefixes.row(number);
+        reads_by_key.clear();
+        if reads.len() > READS_PER_WRITE && reads.len() > lists.len() {
+            reads_by_key.extend_from_slice(reads);
+            reads_by_key.sort_by_key(|read| read.key);
+        }
+        let reader = Reader { facts, number, reads, reads_by_key: &reads_by_key, lists };
         seen.collect(&reader);
         for &writer in &seen.writers {
-            reader.check_lists(writer, seen.sightings[writer as usize].lists)?;
+            reader.check_lists(writer, &seen)?;
             reader.order_registers(writer, edges)?;
         }
     }
     Ok(())
 }
 
+/// The list reads of each transaction, sorted by key.
 fn prefixes_by_reader(facts: &Facts) -> Rows<Prefix> {
-    let prefixes = (0u32..).zip(&facts.lists).flat_map(|(list, known)| {
+    let mut lists: Vec<_> = (0u32..).zip(&facts.lists).collect();
+    lists.sort_by_key(|(_, known)| known.key);
+    let prefixes = lists.iter().flat_map(|&(list, known)| {
         known.reads.iter().map(move |read| (read.reader, Prefix { list, length: read.length }))
     });
     Rows::new(facts.len(), prefixes)
@@ -78,6 +99,7 @@ impl SeenWriters {
     /// Replaces the content by the writers of a reader's values and of its lists' elements.
     fn collect(&mut self, reader: &Reader<'_>) {
         self.writers.clear();
+        self.in_later_lists.clear();
         for read in reader.reads.iter().filter(|read| read.from != INITIAL) {
             // This sets no bit. If the read is of a list, the next loop sets that list's bit.
             self.add(reader.number, read.from, 0);
@@ -88,6 +110,9 @@ impl SeenWriters {
                 // transactions.
                 if writer != reader.number {
                     self.add(reader.number, writer, list_bit(index));
+                    if list_bit(index) == 0 {
+                        self.in_later_lists.insert((index, writer));
+                    }
                 }
             }
         }
@@ -101,6 +126,14 @@ impl SeenWriters {
         }
         sighting.lists |= list_bit;
     }
+
+    /// Whether the reader's list read with this index contains an append of `writer`.
+    fn is_in_list(&self, index: usize, writer: u32) -> bool {
+        match list_bit(index) {
+            0 => self.in_later_lists.contains(&(index, writer)),
+            bit => self.sightings[writer as usize].lists & bit != 0,
+        }
+    }
 }
 
 /// One transaction, whose reads are checked against each writer that it saw.
@@ -109,7 +142,9 @@ struct Reader<'a> {
     number: u32,
     /// Its reads of registers and of lists.
     reads: &'a [Read],
-    /// Its reads of lists, with their lengths.
+    /// The same reads, sorted by key. It is empty if `order_registers` will not look up a key.
+    reads_by_key: &'a [Read],
+    /// Its reads of lists, with their lengths, sorted by key.
     lists: &'a [Prefix],
 }
 
@@ -122,9 +157,16 @@ impl Reader<'_> {
         self.facts.lists[prefix.list as usize].key
     }
 
+    /// The indexes in `lists` of the reads of one key.
+    fn list_reads_of(&self, key: u32) -> Range<usize> {
+        let start = self.lists.partition_point(|&prefix| self.key_of(prefix) < key);
+        let count = self.lists[start..].partition_point(|&prefix| self.key_of(prefix) == key);
+        start..start + count
+    }
+
     /// Whether a key is not among the lists that this reader read. `check_lists` covers those.
     fn is_register(&self, key: u32) -> bool {
-        self.lists.iter().all(|&prefix| self.key_of(prefix) != key)
+        self.list_reads_of(key).is_empty()
     }
 
     /// The violation in which this reader saw only a part of `writer`.
@@ -132,15 +174,21 @@ impl Reader<'_> {
         SearchOutcome::Contradiction(vec![writer, self.number])
     }
 
-    /// Fails if a list lacks an append of `writer`. `seen_in` has the bits of the lists that
-    /// contain one.
-    fn check_lists(&self, writer: u32, seen_in: u64) -> Result<(), SearchOutcome> {
+    /// Fails if a list lacks an append of `writer`.
+    fn check_lists(&self, writer: u32, seen: &SeenWriters) -> Result<(), SearchOutcome> {
+        // A few lists are faster to scan, which mostly does not even load the writer's keys.
+        if self.lists.len() > u64::BITS as usize {
+            let written = self.facts.writes.row(writer);
+            if self.lists.len() > READS_PER_WRITE * written.len() {
+                let mut shared = written.iter().flat_map(|&key| self.list_reads_of(key));
+                if shared.all(|index| seen.is_in_list(index, writer)) {
+                    return Ok(());
+                }
+                return Err(self.fractured_read(writer));
+            }
+        }
         for (index, &prefix) in self.lists.iter().enumerate() {
-            let contains_writer = match list_bit(index) {
-                0 => self.writers_in(prefix).contains(&writer),
-                bit => seen_in & bit != 0,
-            };
-            if !contains_writer && self.facts.wrote(writer, self.key_of(prefix)) {
+            if !seen.is_in_list(index, writer) && self.facts.wrote(writer, self.key_of(prefix)) {
                 return Err(self.fractured_read(writer));
             }
         }
@@ -156,11 +204,11 @@ impl Reader<'_> {
         }
         let written = self.facts.writes.row(writer);
         // A read from `writer` itself satisfies the rule.
-        let from_others = self.reads.iter().filter(|read| read.from != writer);
+        let is_from_other = |read: &&Read| read.from != writer;
         // The two loops below find the same reads, one from the side of the reader and one from the
         // side of the writer. `READS_PER_WRITE` chooses between them for speed.
         if self.reads.len() <= READS_PER_WRITE * written.len() {
-            for read in from_others {
+            for read in self.reads.iter().filter(is_from_other) {
                 if self.facts.wrote(writer, read.key) && self.is_register(read.key) {
                     self.order_before(writer, read, edges)?;
                 }
@@ -168,7 +216,9 @@ impl Reader<'_> {
             return Ok(());
         }
         for &key in written.iter().filter(|&&key| self.is_register(key)) {
-            for read in from_others.clone().filter(|read| read.key == key) {
+            let start = self.reads_by_key.partition_point(|read| read.key < key);
+            let of_key = self.reads_by_key[start..].iter().take_while(|read| read.key == key);
+            for read in of_key.filter(is_from_other) {
                 self.order_before(writer, read, edges)?;
             }
         }
@@ -187,5 +237,45 @@ impl Reader<'_> {
         }
         edges.add_inferred(writer, read.from, self.number);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::budget::Budget;
+    use crate::formats::{Options, read_all};
+    use crate::transactions::Judge;
+    use crate::verdict::Level;
+
+    /// Judges writers of two keys each, and a final read of all keys in descending order. The read
+    /// finds `value` in each key, except that the key `missed` is still empty.
+    fn judge(keys: u32, write: &str, value: &str, missed: Option<u32>) -> Option<bool> {
+        let line = |accesses: String, time: u32| {
+            format!(r#"{{"process":0,"f":"txn","value":[{accesses}],"start":{time},"end":{time}}}"#)
+                + "\n"
+        };
+        let mut text = String::new();
+        for key in (0..keys).step_by(2) {
+            text += &line(format!(r#"["{write}",{key},1],["{write}",{},1]"#, key + 1), key);
+        }
+        let mut reads = Vec::new();
+        for key in (0..keys).rev() {
+            let empty = if write == "append" { "[]" } else { "null" };
+            let found = if missed == Some(key) { empty } else { value };
+            reads.push(format!(r#"["r",{key},{found}]"#));
+        }
+        text += &line(reads.join(","), keys);
+        let histories = read_all(text.as_bytes(), "large", &Options::default()).expect("a history");
+        Judge::new(&histories[0], &Budget::default()).level(Level::ReadAtomic).decided()
+    }
+
+    #[test]
+    fn a_final_read_of_many_keys_is_judged() {
+        for (write, value) in [("w", "1"), ("append", "[1]")] {
+            assert_eq!(judge(20_000, write, value, None), Some(true), "{write}");
+            for missed in [0, 63, 64, 199] {
+                assert_eq!(judge(200, write, value, Some(missed)), Some(false), "{write} {missed}");
+            }
+        }
     }
 }

@@ -58,6 +58,8 @@ struct ListReads<'a> {
     longest: &'a [Value],
     longest_reader: u32,
     reads: Vec<ListRead>,
+    /// The latest transaction so far that appends to the list, before or after its own reads.
+    last_appender: Option<u32>,
 }
 
 /// What one transaction has done with one key so far.
@@ -98,6 +100,7 @@ impl<'a> Extractor<'a> {
     /// Finds the writers for the reads of one successful transaction.
     fn add_transaction(&mut self, transaction: u32) -> Result<(), FactsError> {
         let history = self.history;
+        self.note_appends(transaction);
         for access in history.accesses(transaction) {
             let key = access.key.0;
             let own = &mut self.own[key as usize];
@@ -306,7 +309,7 @@ impl<'a> Extractor<'a> {
     ) -> Result<&'a [Value], Contradiction> {
         // Spare the lookup of each element if none can be the reader's.
         let appended = self.own[key as usize].writes as usize;
-        if appended == 0 && !self.ever_appends(reader, key) {
+        if appended == 0 && self.lists[key as usize].last_appender != Some(reader) {
             return Ok(list);
         }
         let is_own =
@@ -323,9 +326,17 @@ impl<'a> Extractor<'a> {
         Ok(&list[..list.len() - own_at_end])
     }
 
-    fn ever_appends(&self, transaction: u32, key: u32) -> bool {
-        let mut accesses = self.history.accesses(transaction).iter();
-        accesses.any(|access| access.key.0 == key && matches!(access.kind, AccessKind::Append(_)))
+    /// Marks the lists to which a transaction appends. Scanning its accesses for each of its reads
+    /// instead would take quadratic time.
+    fn note_appends(&mut self, transaction: u32) {
+        if self.lists.is_empty() {
+            return;
+        }
+        for access in self.history.accesses(transaction) {
+            if matches!(access.kind, AccessKind::Append(_)) {
+                self.lists[access.key.0 as usize].last_appender = Some(transaction);
+            }
+        }
     }
 
     /// The append of an element that `reader` saw. Fails unless exactly one may have taken effect.
