@@ -183,7 +183,8 @@ impl<'a> Cited<'a> {
 
     /// "process 4 read x=1 again after x=2". A value that is written only once cannot come back,
     /// whichever of the two writes is the newer one. The sentence therefore does not claim an
-    /// order.
+    /// order. Nor does it claim that the value was written only once: it states just what the
+    /// process saw, so it is also true if real time is what rules out a second write.
     fn returns_to_value(&self, read: usize, between: usize) -> Option<String> {
         let key = self.operation(read).key;
         // Only a plain read fits the sentence: "again" after a compare-and-set would say that the

@@ -133,7 +133,9 @@ fn assignment_call(builder: &mut Builder, raw: RawValue) -> Result<Call, Expecte
 /// lines. There, `call` is given the completed step `[:send key [offset message]]` too, and takes
 /// the whole pair for the message. A poll of the real message would then seem to return something
 /// that nobody sent. Only a completion is known to have the pair, so its message is used. A
-/// separate invocation normally names the same message, and is replaced without a comparison.
+/// separate invocation normally names the same message, and is replaced without a comparison: the
+/// store returns only the offset, and the client records the message both times. A difference is
+/// therefore no evidence against the store.
 pub(super) fn reply(
     builder: &mut Builder,
     log: &mut Log,
