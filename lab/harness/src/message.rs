@@ -9,6 +9,7 @@
 use std::borrow::Cow;
 
 use serde::de::IgnoredAny;
+use serde_json::Value;
 
 /// How many bytes of a body [`label`] searches. It runs for every message, and a body can be large.
 const LABEL_SEARCH_BYTES: usize = 400;
@@ -73,6 +74,36 @@ fn split_value(text: &str) -> Option<(&str, &str)> {
     values.next()?.ok()?;
     let (value, rest) = text.split_at_checked(values.byte_offset())?;
     Some((value, skip_space(rest)))
+}
+
+/// A text that is the same for equal JSON values, whatever their spacing and order of fields. Text
+/// that cannot be parsed is returned as it is.
+pub(crate) fn canonical(json: &str) -> String {
+    let parsed = wrap_long_integers(json).map(|text| serde_json::from_str::<Value>(&text));
+    match parsed {
+        Some(Ok(value)) => value.to_string(),
+        Some(Err(_)) | None => json.to_owned(),
+    }
+}
+
+/// Replaces each integer of more than 64 bits with `{"long integer":"DIGITS"}`. Parsing would round
+/// such an integer, and make different numbers equal. Returns `None` for a damaged string or number.
+fn wrap_long_integers(json: &str) -> Option<String> {
+    let mut wrapped = String::with_capacity(json.len());
+    let mut rest = json;
+    // Strings are taken whole, so that digits within them stay as they are.
+    while let Some(start) = rest.find(|c: char| c == '"' || c == '-' || c.is_ascii_digit()) {
+        wrapped += &rest[..start];
+        let (value, after_value) = split_value(&rest[start..])?;
+        let is_integer = value.bytes().all(|byte| byte == b'-' || byte.is_ascii_digit());
+        if is_integer && value.parse::<i64>().is_err() && value.parse::<u64>().is_err() {
+            wrapped += &format!(r#"{{"long integer":"{value}"}}"#);
+        } else {
+            wrapped += value;
+        }
+        rest = after_value;
+    }
+    Some(wrapped + rest)
 }
 
 /// Decodes a valid JSON value that is a string; `None` if it has another type.
@@ -150,10 +181,24 @@ pub(crate) fn label(body: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Map, Value};
+    use serde_json::Map;
     use synod_core::Rng;
 
     use super::*;
+
+    #[test]
+    fn long_integers_stay_exact_at_any_depth() {
+        let long = "100000000000000000000001";
+        let next = "100000000000000000000002";
+        let nested = |number: &str| canonical(&format!(r#"{{"b":[1,{number}],"a":"7 \" 8"}}"#));
+        assert_ne!(canonical(long), canonical(next));
+        assert_ne!(nested(long), nested(next));
+        assert_ne!(nested(long), nested(&format!("\"{long}\"")));
+        assert_eq!(
+            nested(long),
+            canonical(&format!(r#"{{ "a": "7 \" 8", "b": [ 1 , {long} ] }}"#))
+        );
+    }
 
     /// On mutated messages the splitter accepts what a full parser accepts, and finds the same
     /// fields.

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use synod_core::Rng;
 
 use super::address::{Address, SERVICES};
-use crate::message::Object;
+use crate::message::{Object, canonical};
 
 /// How many bytes the nodes of `synod test` may keep in its key-value services.
 pub(super) const STORED_BYTES_MAX: usize = 256 << 20;
@@ -97,17 +97,6 @@ fn success(request_type: &str) -> ReplyFields {
 
 fn error(code: u32, text: &str) -> ReplyFields {
     format!(r#""type":"error","code":{code},"text":{}"#, json!(text))
-}
-
-/// A text that is the same for equal JSON values, whatever their spacing and order of fields.
-fn canonical(json: &str) -> String {
-    match serde_json::from_str(json) {
-        // Parsing would round an integer of more than 64 bits, and make different numbers equal.
-        // Only a bare number is spared that; one inside an array or object is rounded. Text that
-        // cannot be parsed is compared as it is.
-        Ok(Value::Number(_)) | Err(_) => json.to_owned(),
-        Ok(value) => Value::to_string(&value),
-    }
 }
 
 fn are_equal(json: &str, other: &str) -> bool {
