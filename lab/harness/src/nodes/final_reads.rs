@@ -34,8 +34,10 @@ struct FinalReader {
 
 enum FinalReadStatus {
     InProgress,
-    /// Nothing is left to read, or the node has been abandoned.
+    /// The node has answered all its reads.
     Done,
+    /// The node was abandoned before it had answered all its reads.
+    Abandoned,
     /// A read has failed too often, the last time with this error.
     Failed(String),
 }
@@ -44,6 +46,37 @@ enum FinalReadStatus {
 struct FailedReader {
     node: usize,
     last_error: String,
+}
+
+/// How the nodes of a pass have ended their final reads.
+#[derive(Default)]
+struct PassOutcome {
+    /// Whether some node has answered all its reads.
+    has_answer: bool,
+    abandoned: Vec<usize>,
+    failed: Vec<FailedReader>,
+}
+
+impl PassOutcome {
+    fn record(&mut self, node: usize, status: FinalReadStatus) {
+        match status {
+            FinalReadStatus::InProgress => {}
+            FinalReadStatus::Done => self.has_answer = true,
+            FinalReadStatus::Abandoned => self.abandoned.push(node),
+            FinalReadStatus::Failed(last_error) => {
+                self.failed.push(FailedReader { node, last_error });
+            }
+        }
+    }
+
+    /// The abandoned node to report if no node has answered. A server with damaged data is
+    /// abandoned with only a warning, so the run would otherwise pass without reading its writes.
+    fn missing_reader(&self) -> Option<usize> {
+        if self.has_answer {
+            return None;
+        }
+        self.abandoned.first().copied()
+    }
 }
 
 impl ProgramRun<'_> {
@@ -63,8 +96,7 @@ impl ProgramRun<'_> {
             .filter(|&node| readers == FinalReaders::All || self.recovery.serves(node))
             .map(|node| FinalReader { node, failures: 0, retry_at: None })
             .collect();
-        let asked = in_progress.len();
-        let mut failed = Vec::new();
+        let mut outcome = PassOutcome::default();
         while !in_progress.is_empty() {
             let now = self.now();
             if self.timeout_clock() > end {
@@ -74,21 +106,23 @@ impl ProgramRun<'_> {
             for mut reader in std::mem::take(&mut in_progress) {
                 match self.advance_final_reader(&mut reader, now)? {
                     FinalReadStatus::InProgress => in_progress.push(reader),
-                    FinalReadStatus::Done => {}
-                    FinalReadStatus::Failed(last_error) => {
-                        failed.push(FailedReader { node: reader.node, last_error });
-                    }
+                    status => outcome.record(reader.node, status),
                 }
             }
             // The event loop delivers the replies and times out the reads. It returns at its next
             // periodic tick at the latest, so the retries need no timer of their own.
             self.turn(Duration::MAX)?;
         }
-        let has_enough_answers = readers == FinalReaders::Any && failed.len() < asked;
+        let has_enough_answers = readers == FinalReaders::Any && outcome.has_answer;
         if has_enough_answers {
             return Ok(None);
         }
-        self.judge_failed_readers(readers, &failed)
+        if let Some(reason) = self.judge_failed_readers(readers, &outcome.failed)? {
+            return Ok(Some(reason));
+        }
+        let Some(node) = outcome.missing_reader() else { return Ok(None) };
+        let name = &self.nodes[node].name;
+        Ok(Some(format!("no node completed the final reads, and {name} no longer runs")))
     }
 
     /// Ends the run if one of the `failed` nodes hangs. Otherwise returns the first failure, if
@@ -137,7 +171,7 @@ impl ProgramRun<'_> {
         // An abandoned node will never answer, so the pass does not wait for it. A failure or a
         // warning was recorded when the node was abandoned.
         if self.is_abandoned(node) {
-            return Ok(FinalReadStatus::Done);
+            return Ok(FinalReadStatus::Abandoned);
         }
         let client = &mut self.clients.all[node];
         // Wait for the reply to the last read, or for a node that is being restarted.
@@ -172,5 +206,26 @@ impl ProgramRun<'_> {
         reader.retry_at = None;
         self.send_request(node, request)?;
         Ok(FinalReadStatus::InProgress)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An abandoned node leaves the final reads incomplete, unless another node answers them.
+    #[test]
+    fn an_abandoned_node_has_not_answered() {
+        let mut outcome = PassOutcome::default();
+        assert_eq!(outcome.missing_reader(), None);
+
+        outcome.record(1, FinalReadStatus::Abandoned);
+        outcome.record(0, FinalReadStatus::Failed("a timeout".to_owned()));
+        assert!(!outcome.has_answer);
+        assert_eq!(outcome.missing_reader(), Some(1));
+
+        outcome.record(2, FinalReadStatus::Done);
+        assert!(outcome.has_answer);
+        assert_eq!(outcome.missing_reader(), None);
     }
 }
