@@ -96,10 +96,13 @@ impl ProgramRun<'_> {
             self.warnings.extend(message_flood_warning(node, seconds, flood_rate));
             // With `--bin`, a node has one process. With `--server`, it has several client
             // processes, its *endpoints*. Their messages are all counted in `node`, but each has
-            // its own log. The log of the server itself is not examined here.
+            // its own log.
             let processes = self.endpoints_of_node(index).map(|endpoint| self.endpoint(endpoint));
             let log_warning = log_flood_warning(processes, seconds, flood_rate);
             self.warnings.extend(log_warning);
+            if let Some(server) = self.servers.get(index) {
+                self.warnings.extend(truncated_log_warning(&node.name, &server.log));
+            }
         }
         self.warnings.extend(self.workload.warning());
         self.warnings.extend(coverage::few_successes(&self.events));
@@ -155,6 +158,18 @@ fn log_flood_warning<'a>(
     ))
 }
 
+/// Warns of a server that has printed more than its log file keeps. The user would otherwise take
+/// the end of the file for the server's last output.
+fn truncated_log_warning(name: &str, log: &Log) -> Option<String> {
+    if log.bytes <= LOG_BYTES_MAX {
+        return None;
+    }
+    let kept = LOG_BYTES_MAX >> 20;
+    Some(format!(
+        "the log of {name} is truncated after {kept} MiB; lower the server's log level to keep all of it"
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -170,5 +185,16 @@ mod tests {
         processes[1].log.bytes = LOG_BYTES_MAX + 1;
         let warning = log_flood_warning(processes.iter(), 1.0, FLOOD_RATE).unwrap();
         assert!(warning.starts_with("n1 floods its standard error"), "{warning}");
+    }
+
+    #[test]
+    fn a_truncated_server_log_gets_a_warning() {
+        let run = tempfile::tempdir().unwrap();
+        let mut log = Log::create("n1", run.path()).unwrap();
+        log.bytes = LOG_BYTES_MAX;
+        assert_eq!(truncated_log_warning("n1", &log), None);
+        log.bytes += 1;
+        let warning = truncated_log_warning("n1", &log).unwrap();
+        assert!(warning.starts_with("the log of n1 is truncated after 64 MiB"), "{warning}");
     }
 }
