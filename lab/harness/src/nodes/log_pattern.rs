@@ -30,18 +30,52 @@ enum Setting {
 }
 
 impl Setting {
-    /// The separate patterns. No log line has a line break, so each line of a text is a pattern of
-    /// its own. A blank line is skipped, because an empty pattern would match everything.
+    /// The separate patterns.
     fn patterns(&self) -> Vec<String> {
         match self {
-            Setting::Text(text) if is_verbose(text) => vec![text.clone()],
-            Setting::Text(text) => {
-                text.lines().filter(|line| !line.trim().is_empty()).map(str::to_owned).collect()
-            }
+            Setting::Text(text) => split_patterns(text),
             Setting::Number(number) => vec![number.to_string()],
             Setting::List(settings) => settings.iter().flat_map(Setting::patterns).collect(),
         }
     }
+}
+
+/// The patterns in a text. No log line has a line break, so a line break ends a pattern unless the
+/// flag `x` ignores it. A blank line is skipped, because an empty pattern would match everything.
+fn split_patterns(text: &str) -> Vec<String> {
+    let mut patterns = Vec::new();
+    let mut pattern = String::new();
+    for line in text.lines().filter(|line| !line.trim().is_empty()) {
+        pattern.push_str(line);
+        if continues_on_next_line(&pattern) {
+            pattern.push('\n');
+        } else {
+            patterns.push(std::mem::take(&mut pattern));
+        }
+    }
+    if !pattern.is_empty() {
+        patterns.push(pattern);
+    }
+    patterns
+}
+
+/// Whether the flag `x` is still in effect at the end of a pattern: true for `(?x)a` and `(?x:a`,
+/// and false for `(?x:a)`. All lines after `(?x)a` thus belong to that pattern, because nothing
+/// shows whether the user meant one of them as a new pattern.
+fn continues_on_next_line(pattern: &str) -> bool {
+    if !is_verbose(pattern) {
+        return false;
+    }
+    let config = syntax_config();
+    // A later line may close an open group. Any other mistake is reported by the compilation.
+    let Ok(parsed) = syntax::parse_with(pattern, &config) else { return true };
+    let with_line_break = format!("{pattern}\n");
+    syntax::parse_with(&with_line_break, &config).is_ok_and(|other| other == parsed)
+}
+
+/// The syntax of the patterns, which match bytes instead of Unicode characters.
+fn syntax_config() -> syntax::Config {
+    syntax::Config::new().unicode(false).utf8(false)
 }
 
 /// Whether a pattern sets the flag `x`, as `(?x)` or `(?ix:...)` does. With that flag, white space
@@ -78,7 +112,7 @@ pub(super) fn is_folded(file: &str) -> bool {
     // A `|` block and a list keep their lines apart. A pattern with the flag `x` is meant to span
     // several lines.
     let is_block_or_list = value[0].starts_with(['|', '-', '[']);
-    !is_block_or_list && !is_verbose(value[0])
+    !is_block_or_list && !continues_on_next_line(value[0])
 }
 
 /// A line without the escape sequences that color it in a terminal (ECMA-48).
@@ -125,7 +159,7 @@ impl TryFrom<Setting> for LogPattern {
         let limit = Some(PATTERN_BYTES_MAX);
         let automaton = dense::Builder::new()
             .configure(dense::Config::new().dfa_size_limit(limit).determinize_size_limit(limit))
-            .syntax(syntax::Config::new().unicode(false).utf8(false))
+            .syntax(syntax_config())
             .thompson(thompson::Config::new().utf8(false).nfa_size_limit(limit))
             .build_many(&patterns);
         let pattern = match automaton {

@@ -216,6 +216,22 @@ mod tests {
         Ok(ServerFile::parse(text.as_bytes())?.fatal_log.unwrap())
     }
 
+    /// The flag `x` joins only the lines on which it is in effect.
+    #[test]
+    fn a_verbose_pattern_leaves_other_lines_apart() {
+        for value in [
+            "|\n  PANIC\n  (?x)TRAP",
+            "|\n  PANIC\n  (?x) TR # a comment\n  AP",
+            "|\n  (?x: TRAP )\n  PANIC",
+            "|\n  (?x:\n    PANIC\n    | TRAP\n  )",
+        ] {
+            let pattern = fatal_log(value).unwrap();
+            assert!(pattern.matches("PANIC") && pattern.matches("TRAP"), "{value}");
+            assert!(!pattern.matches("TR AP"), "{value}");
+        }
+        assert!(fatal_log(">\n  (?x: TRAP )\n  PANIC").is_err());
+    }
+
     /// Every way to write several patterns finds each of them, also in color, or is refused.
     #[test]
     fn no_fatal_pattern_is_ignored() {
