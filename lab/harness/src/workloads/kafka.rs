@@ -143,9 +143,11 @@ impl Kafka {
             let committed = listed.get(key).copied().flatten();
             self.checker.check_committed_offset(client, key, committed, reply);
             // As in Kafka, a key that stays assigned keeps its position. A new key starts at its
-            // committed offset, or at 0 if it has none.
+            // committed offset, or at 0 if it has none. A node may list -1 for "no commit yet", but
+            // need not accept that offset in a poll.
+            let start = committed.unwrap_or(0).max(0);
             let kept = consumer.positions.get(key).copied();
-            positions.insert(key.to_owned(), kept.or(committed).unwrap_or(0));
+            positions.insert(key.to_owned(), kept.unwrap_or(start));
         }
         consumer.positions = positions;
         Ok(request.value.clone())
@@ -320,5 +322,28 @@ impl Workload for Kafka {
         }
         let offsets: BTreeMap<_, _> = positions.iter().take(FINAL_POLL_KEYS).collect();
         Some(Request { is_final: true, ..poll(&offsets) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::message::Object;
+
+    #[test]
+    fn a_consumer_without_a_commit_starts_at_offset_zero() {
+        for (listed, start) in [("-1", 0_i64), ("null", 0), ("0", 0), ("7", 7)] {
+            let mut kafka = Kafka::new(KeyPool::new(1, 1), Rng::new(1));
+            kafka.log_ends.insert("0".to_owned(), 9);
+            let request = kafka.reassign().unwrap();
+            let text = r#"{"offsets":{"0":LISTED}}"#.replace("LISTED", listed);
+            let body = Object::parse(&text).unwrap();
+            let time = Duration::ZERO;
+            let reply = Reply { body: &body, process: "c1@n1", sent: time, received: time };
+            kafka.on_list_reply(0, &request, &reply).unwrap();
+            assert_eq!(kafka.consumers[&0].positions["0"], start, "{listed}");
+        }
     }
 }
