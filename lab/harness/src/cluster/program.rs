@@ -49,7 +49,7 @@ pub(super) fn identify(path: &Path, flags: &[String]) -> Result<Program> {
         program = program.with_flags(["--strict-reconfig-check=false"]);
     }
     // The members of the protocol PBFT sign their messages, so keys must be created for them.
-    program.needs_keys = joined(flags).contains("-protocol=pbft");
+    program.needs_keys = chosen_protocol(flags) == Some("pbft");
     // The user's flags come last, so that they override the one for etcd above.
     Ok(program.with_flags(flags))
 }
@@ -57,21 +57,39 @@ pub(super) fn identify(path: &Path, flags: &[String]) -> Result<Program> {
 /// Whether the protocol that these flags choose has *learners*, which are members without a vote.
 /// Read replicas are learners, so they need such a protocol. The default protocol has learners.
 pub(super) fn has_learners(flags: &[String]) -> bool {
-    let flags = joined(flags);
-    // If the flag is repeated, the last one counts.
-    let Some((_, chosen)) = flags.rsplit_once("-protocol=") else { return true };
-    // `chosen` also has all later flags, as in `raft=--snapshot-count=10`, so only its start is
-    // compared.
-    ["raft", "multipaxos", "primary-backup"].iter().any(|name| chosen.starts_with(name))
+    matches!(chosen_protocol(flags), None | Some("raft" | "multipaxos" | "primary-backup"))
 }
 
-/// Joins all words with `=`, so that one search finds both `--protocol=pbft` and `--protocol pbft`.
-/// The callers search for `-protocol=` with one hyphen, which also finds the spelling `-protocol`.
-fn joined(flags: &[String]) -> String {
-    flags.join("=")
+/// The value in `--protocol=NAME` or `--protocol NAME`; `None` for the default protocol. If the
+/// flag is repeated, the last one counts, as it does for the members.
+fn chosen_protocol(flags: &[String]) -> Option<&str> {
+    let index = flags.iter().rposition(|flag| flag_name(flag) == Some("protocol"))?;
+    match flags[index].split_once('=') {
+        Some((_, value)) => Some(value),
+        None => flags.get(index + 1).map(String::as_str),
+    }
 }
 
 /// The name in `--name`, `-name` or `--name=value`; `None` if the word is no flag.
 fn flag_name(word: &str) -> Option<&str> {
     word.strip_prefix('-')?.trim_start_matches('-').split('=').next()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_protocol_flag_counts() {
+        for (line, protocol, learners) in [
+            ("--snapshot-count=10", None, true),
+            ("--protocol pbft --snapshot-count=10", Some("pbft"), false),
+            ("--protocol pbft --protocol=raft", Some("raft"), true),
+            ("--protocol=raft -protocol pbft", Some("pbft"), false),
+        ] {
+            let flags: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            assert_eq!(chosen_protocol(&flags), protocol, "{line}");
+            assert_eq!(has_learners(&flags), learners, "{line}");
+        }
+    }
 }
