@@ -10,6 +10,13 @@
 //! the verdict on one level or guarantee. The *final reads* are those that a test makes after its
 //! last update, to see whether the store has converged.
 //!
+//! Most workloads are fully described by their model (`Workload::Model`). The others are stored as
+//! operations of a similar model, which causes most of the special cases here:
+//! - Transactions of one access each (`Workload::SingleAccess`) are stored as register operations.
+//! - Requests for unique IDs are stored as adds to a set that is never read.
+//! - Echo requests are stored as writes, and the sends and polls of a log as transactions on lists.
+//!   That form is only for display: these two workloads have no model.
+//!
 //! ```
 //! use synod_check::assessment::{Assessment, Requirement};
 //! use synod_check::{budget::Budget, formats::Reader};
@@ -100,7 +107,7 @@ fn amend(finding: &mut Finding, recording: &Recording, guarantees: &[GuaranteeFi
 /// ladder infers convergence from linearizability, but a store that loses every update after the
 /// last read has a linearizable history too.
 fn require_final_reads(eventual: &mut Finding, recording: &Recording) {
-    // Unique IDs are stored as a set too, but that workload has no reads.
+    // Unique IDs are stored as a set too, but are never read, so no final read is expected.
     if !matches!(recording.workload, Workload::Model) {
         return;
     }
@@ -121,12 +128,15 @@ fn blame_wrong_total(
     recording: &Recording,
     guarantees: &[GuaranteeFinding],
 ) {
-    if recording.total.is_none() || guarantees::balances::wrong_total(&recording.history).is_none()
-    {
+    if recording.total.is_none() {
         return;
     }
-    // The totals differ, so at least one is not the declared total, and this finding is a violation
-    // too.
+    let totals_differ = guarantees::balances::wrong_total(&recording.history).is_some();
+    if !totals_differ {
+        return;
+    }
+    // At least one of the totals is not the declared one. So `ConstantTotal` is violated, and its
+    // verdict changes only the evidence.
     let constant_total =
         guarantees.iter().find(|finding| finding.guarantee == Guarantee::ConstantTotal);
     if let Some(constant_total) = constant_total {
@@ -147,8 +157,11 @@ fn judge_levels(
     // For each of these three workloads, the first of `guarantees` is the finding on its own rules.
     let (model, linearizable) = match (&recording.workload, guarantees.first()) {
         (Workload::Log(log), Some(kafka)) => ("kafka-log", log.linearizable(history, kafka)),
+        // The guarantee of an echo service also demands a reply to each request. Linearizability
+        // does not, so that finding cannot be reused.
         (Workload::Echo, Some(_)) => ("echo", guarantees::replies::echo_linearizable(history)),
-        // IDs are stored as adds to a set, and the model of a set accepts a repeated add.
+        // IDs are stored as adds to a set, and the model of a set accepts a repeated add. A
+        // duplicate ID is therefore taken from the guarantee.
         (Workload::UniqueIds, Some(ids)) if ids.verdict.decided() == Some(false) => {
             (history.model.name(), ids.as_finding(Level::Linearizable))
         }
@@ -191,12 +204,12 @@ impl<'a> Assessment<'a> {
             isolation = findings;
             guarantees.push(uncommitted);
         } else if is_transactional(history.model) && recording.has_model() {
-            // A Kafka-style log is stored as transactions on lists, but has no isolation levels,
-            // which `has_model` excludes. Read uncommitted is an isolation level, and so is listed
-            // before a bank's guarantees.
+            // The test of `has_model` excludes a log, which is only stored as transactions. Read
+            // uncommitted is an isolation level, so it is listed before the guarantees of a bank.
             guarantees.insert(0, transactions::uncommitted::judge(history, &report, budget));
         } else if history.model == ModelKind::Set && guarantees.is_empty() {
-            // A set that has a guarantee already stands for unique IDs, and is never read.
+            // The test of `is_empty` excludes unique IDs, the only set with a guarantee so far.
+            // That set is never read, so it cannot show a lost add.
             let check = |history: &History| convergence::no_lost_adds(history, &report);
             let no_lost_adds =
                 GuaranteeFinding::of(Guarantee::NoLostAdds, "last read", history, budget, check);
@@ -227,9 +240,9 @@ impl<'a> Assessment<'a> {
         self.guarantees.iter().find(|finding| finding.guarantee == guarantee)
     }
 
-    /// Whether a requirement holds; `None` if that is unknown, if it does not apply to this
-    /// workload, or if the history shows too little: no read or no write succeeded, or a reply does
-    /// not match its call.
+    /// Whether a requirement holds; `None` if that is unknown, or if it does not apply to this
+    /// workload. A history that shows too little never gives `Some(true)`: for example, no read or
+    /// no write succeeded, or a reply does not match its call.
     pub fn decided(&self, requirement: Requirement) -> Option<bool> {
         // A history in which nothing succeeded violates nothing, so even a dead store would pass.
         if without_success(&self.recording.history).is_some() {
@@ -256,7 +269,8 @@ impl<'a> Assessment<'a> {
             return finding.verdict.decided();
         }
         let own_verdict = self.finding(level).and_then(|finding| finding.verdict.decided());
-        // Without a model the weaker levels are not defined, so nothing implies them.
+        // `Report::decided` applies the implications. A workload without a model must not use them,
+        // because linearizability is the only level that is defined for it.
         if own_verdict.is_none() && self.recording.has_model() {
             return self.report.decided(level);
         }
@@ -266,6 +280,7 @@ impl<'a> Assessment<'a> {
     /// The verdict in one sentence.
     pub fn summary(&self) -> String {
         let history = &self.recording.history;
+        // Without a model, linearizability is the only level, so there is no other to mention.
         if !self.recording.has_model()
             && let Some(finding) = self.finding(Level::Linearizable)
         {
@@ -278,8 +293,8 @@ impl<'a> Assessment<'a> {
             };
         }
         let brief = || explain::in_brief(history, &self.report);
-        // This summary may read as a pass, so it gets the exception. The summaries below report a
-        // violation, and need none.
+        // Unless linearizability is violated, the summary may read as a pass, so `exception` adds
+        // what speaks against that. The summaries further below report a violation anyway.
         if self.report.decided(Level::Linearizable) != Some(false) {
             return format!("{}{}", brief(), self.exception());
         }
@@ -319,6 +334,8 @@ impl<'a> Assessment<'a> {
         {
             return "; the bank's invariants hold".into();
         }
+        // A guarantee can be violated although no level is. For example, an echo service that
+        // leaves a request unanswered is still linearizable.
         for finding in &self.guarantees {
             if let Verdict::Violated(evidence) = &finding.verdict {
                 return format!("; but {}", evidence.reason);
@@ -365,6 +382,8 @@ impl<'a> Assessment<'a> {
     /// The violation to explain if none was asked for: final reads that have not converged, or else
     /// the nearest violated level above the strongest level that holds.
     fn next_violation(&self) -> Option<&Finding> {
+        // Isolation levels do not form a chain, so they have a rule of their own: it takes a
+        // violated level that implies no other violated level.
         if is_transactional(self.recording.history.model) {
             return transactions::next(&self.report);
         }
@@ -379,8 +398,8 @@ impl<'a> Assessment<'a> {
         let strongest = self.report.strongest().unwrap_or(Level::Eventual);
         let mut violations = self.report.findings.iter().filter(is_violated);
         let nearest_above = violations.clone().rfind(|finding| finding.level < strongest);
-        // A level that is listed later may be violated too, because not every level implies all
-        // later ones.
+        // If no level above `strongest` is violated, one below it still may be, because the levels
+        // are no strict chain. For example, causal convergence does not imply causal memory.
         nearest_above.or_else(|| violations.next())
     }
 

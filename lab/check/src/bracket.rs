@@ -15,6 +15,11 @@ use crate::guarantees::Guarantee;
 /// model implies. For transactions, "linearizable" means strict serializable, and "sequential"
 /// means strong session serializable.
 ///
+/// In Elle's names, the prefix `strong-` adds the order of real time, which only "linearizable"
+/// keeps. The prefix `strong-session-` adds the order of each process's transactions, which
+/// "sequential" keeps. A bracket that is wider than necessary gives more unknown verdicts, but
+/// never a wrong one.
+///
 /// The checker's "causal" includes the order of each process's transactions, and its
 /// "snapshot-isolation" does not. So the two strong forms of snapshot isolation, which do keep that
 /// order, list both levels. And `causal-cerone`, which lacks that order, follows from "causal" but
@@ -60,6 +65,8 @@ impl Bracket {
     pub fn by_name(name: &str) -> Option<Bracket> {
         let name =
             name.trim().trim_start_matches(':').replace(['_', ' '], "-").to_ascii_lowercase();
+        // The table comes first. Strong session snapshot isolation is also a requirement, but its
+        // own check runs only on request and may give up, so it needs its bracket too.
         let Some((_, stronger, weaker_names)) = BRACKETS.iter().find(|(known, ..)| *known == name)
         else {
             let exact = Requirement::by_name(&name)?;
@@ -74,7 +81,8 @@ impl Bracket {
         Some(Bracket { name, stronger, weaker })
     }
 
-    /// The names that only Elle has.
+    /// The names of the models that have a row in the table of brackets. `by_name` also accepts the
+    /// name of every requirement.
     pub fn names() -> Vec<&'static str> {
         BRACKETS.map(|(name, ..)| name).to_vec()
     }
@@ -99,7 +107,9 @@ impl Bracket {
     }
 
     /// Whether the model holds (`None` if unknown), and the requirement whose verdict shows that.
+    /// If the result is unknown, that requirement is `stronger`, which was not shown to hold.
     pub fn decided(&self, assessment: &Assessment<'_>) -> (Option<bool>, Requirement) {
+        // A check of the model itself leaves no gap, so it is preferred to the bracket.
         if let Some(own) = self.own_guarantee().map(Requirement::Guarantee)
             && let Some(holds) = assessment.decided(own)
         {

@@ -68,14 +68,16 @@ impl Limit {
     }
 }
 
-/// The limits of one check. Share one among all levels of a history.
+/// The limits of one check. Use the same budget for all levels of a history: the deadline then
+/// bounds the whole check, while each search counts its own steps.
 #[derive(Clone, Copy)]
 pub struct Budget<'a> {
     /// The number of search steps for each level and key. A step places one operation in an order.
     pub steps_max: u64,
     /// Bytes for remembered search states, over all threads.
     pub memory_max: usize,
-    /// The value of [`Watcher::now`] at which to stop; `None` for no time limit.
+    /// The value of [`Watcher::now`] at which to stop; `None` for no time limit. It needs a
+    /// watcher with a clock, because the time of the default watcher stays at zero.
     pub deadline: Option<Duration>,
     /// The number of threads that a check may use.
     pub threads: usize,
@@ -90,8 +92,8 @@ pub const STEPS_BETWEEN_LOOKS: u64 = 4096;
 impl Default for Budget<'static> {
     fn default() -> Budget<'static> {
         Budget {
-            // These are round numbers. Larger limits decide more histories, but a search that
-            // cannot succeed then takes longer to give up.
+            // These are round numbers; the memory is 1 GiB. Larger limits decide more histories,
+            // but a search that cannot succeed then takes longer to give up.
             steps_max: 200_000_000,
             memory_max: 1 << 30,
             deadline: None,
@@ -103,7 +105,8 @@ impl Default for Budget<'static> {
 
 impl Budget<'_> {
     /// The limit that a search has exceeded after `steps` steps with `memory` bytes in use; `None`
-    /// if it may continue.
+    /// if it may continue. If several limits are exceeded, any of them would explain the stop, and
+    /// the first in the order of `Limit` is returned.
     pub fn over(&self, steps: u64, memory: usize) -> Option<Limit> {
         if steps > self.steps_max {
             Some(Limit::Steps)

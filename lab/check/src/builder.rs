@@ -8,6 +8,9 @@
 //! input are found in one place and reported in the same way: a completion before its invocation, a
 //! process with two open calls, a duplicate ID, one value written twice to one key. A repair can
 //! change a verdict, so a warning names it.
+//!
+//! A call without a reply has an *unknown outcome*: it may take effect at any later time, or not at
+//! all. Its completion time is `NEVER`, the largest time, so that it precedes no other operation.
 
 use std::hash::BuildHasher;
 
@@ -23,7 +26,8 @@ pub struct Builder {
     open_calls: HashMap<u32, OpenCall, foldhash::fast::FixedState>,
     /// The corrected time of the last event; `Time::MIN` before the first.
     last_event: Time,
-    /// The number of operations that were added to the history.
+    /// The number of operations that were added to the history. With the open calls, it gives the
+    /// ID of an operation that has none in the input.
     pushed: u64,
     /// Whether the input gave an ID to some operation. Only then are duplicate IDs looked for,
     /// because the builder's own numbers are distinct.
@@ -222,6 +226,7 @@ impl Builder {
                 )
             });
         }
+        // The first event has no predecessor, and keeps its time.
         let is_first = last == Time::MIN;
         let corrected = if is_first { time } else { time.max(last.saturating_add(1)) };
         // `NEVER` is reserved for unknown outcomes.
@@ -234,7 +239,8 @@ impl Builder {
         self.last_event
     }
 
-    /// Adds the calls that are still open as operations of unknown outcome.
+    /// Adds the calls that are still open as operations of unknown outcome. `finish` does this too,
+    /// but an importer that revises the operations before then must see all of them.
     pub(crate) fn close_open_calls(&mut self) {
         let mut open_calls: Vec<(u32, OpenCall)> =
             std::mem::take(&mut self.open_calls).into_iter().collect();
@@ -261,6 +267,7 @@ impl Builder {
         }
         warn_of_repeated_values(&mut history);
         warn_of_lookalikes(&mut history);
+        // List the warnings in the order of `WarningKind`, not in the order of their discovery.
         sort::by_key(&mut history.warnings, |warning| warning.kind as i64);
         history
     }
@@ -280,7 +287,8 @@ fn warn(
     }
 }
 
-/// Warns of names and values that are probably typing errors. These warnings have line 0, because
+/// Warns of names and values that are probably typing errors, such as the keys `cart` and `Cart`.
+/// They are not merged, because they may be meant to differ. These warnings have line 0, because
 /// the tables of names do not record lines.
 fn warn_of_lookalikes(history: &mut History) {
     let kind = WarningKind::Assumption;
@@ -310,13 +318,14 @@ fn warn_of_lookalikes(history: &mut History) {
 }
 
 /// Warns of two operations of one process that overlap. A process makes one call at a time, so one
-/// of the times is wrong.
+/// of the times is wrong. The operations must be sorted by invocation.
 fn warn_of_overlaps(history: &mut History) {
     let mut last_of_process: Vec<Option<&Operation>> = vec![None; history.processes.len()];
     for operation in &history.operations {
         let last = &mut last_of_process[operation.process.0 as usize];
         let Some(earlier) = last.replace(operation) else { continue };
         // A process may give up on a call and continue, so an unknown outcome overlaps nothing.
+        // Equal times are no overlap either: the next call may begin within the same clock tick.
         let overlaps = earlier.completed > operation.invoked && earlier.completed != NEVER;
         if overlaps && !are_one_call(earlier, operation) {
             let name = history.processes.get(operation.process.0);
@@ -345,7 +354,8 @@ fn warn_of_duplicate_ids(history: &mut History) {
     let hasher = foldhash::fast::FixedState::default();
     let operations = &history.operations;
     let id_at = |position: u32| operations[position as usize].id;
-    // The position of the first operation with each ID. The IDs are not copied, to save memory.
+    // The position of the first operation with each ID. To save memory the table stores no IDs,
+    // and so hashes and compares an entry by the ID at its position.
     let mut firsts: HashTable<u32> = HashTable::with_capacity(operations.len());
     for (position, operation) in operations.iter().enumerate() {
         let hash = hasher.hash_one(operation.id);
@@ -361,8 +371,9 @@ fn warn_of_duplicate_ids(history: &mut History) {
     }
 }
 
-/// Warns of a value that is written twice to one key, or that equals the initial value. A read of
-/// it does not say which write it saw, and the fast algorithms need to know that.
+/// Warns of a value that is written twice to one key. The initial value counts as written once
+/// already. A read of such a value does not say which write it saw, and the fast algorithms need to
+/// know that.
 fn warn_of_repeated_values(history: &mut History) {
     let hasher = foldhash::fast::FixedState::default();
     let mut written: HashTable<(Key, Value)> = HashTable::new();

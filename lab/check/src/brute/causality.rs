@@ -2,12 +2,14 @@
 //! section 3), for the brute-force checker in the parent module.
 //!
 //! Each definition asks for some *causal order* in which the *past* of each read, the operations
-//! that precede it, explains its result. Only the smallest causal order is tried, because a larger
-//! one demands more. It is the transitive closure of *program order*, the order within each
-//! process, and of the edges from each write to its reads.
+//! that precede it, explains its result. A causal order must contain *program order*, the order
+//! within each process, and the edges from each write to its reads. Only the smallest such order is
+//! tried, the transitive closure of the two. A larger one cannot help: it only adds writes that a
+//! read must not miss, and constraints on their order.
 //!
 //! The levels are weak causal consistency (CC), causal memory (CM) and causal convergence (CCv). An
-//! operation is named by its index in `all`, which is in the order of invocation.
+//! operation is named by its index in `all`, which is in the order of invocation. Written
+//! values must be unique, and no operation may have an unknown outcome.
 
 use super::operations::{RegisterOperation, Set, in_program_order, sources};
 use super::replay::replays;
@@ -22,9 +24,10 @@ pub(super) struct CausalOrder<'a> {
 }
 
 impl<'a> CausalOrder<'a> {
-    /// It is `None` if causality has a cycle, or a value was read that was never written. Either
-    /// violates every causal level.
+    /// Computes the order. Returns `None` if causality has a cycle, or a value was read that was
+    /// never written. Either violates every causal level.
     pub(super) fn of(history: &'a History, all: &'a [RegisterOperation]) -> Option<Self> {
+        // For each operation, the write that it read, if any.
         let sources = sources(all, history.initial)?;
         let mut past = vec![Set::EMPTY; all.len()];
         for later in 0..all.len() {
@@ -50,12 +53,16 @@ impl<'a> CausalOrder<'a> {
         self.past[later].contains(earlier)
     }
 
-    /// CC: for each operation, some order of its past explains what it read.
+    /// CC: for each operation, some order of its past explains what it read. The other reads in
+    /// that past are not checked, so a process may order two concurrent writes differently at each
+    /// of its reads.
     pub(super) fn is_weakly_causal(&self) -> bool {
         (0..self.all.len()).all(|index| self.past_explains(index, Set::EMPTY.with(index)))
     }
 
-    /// CM: like CC, but the same order must also explain the earlier reads of the process.
+    /// CM: like CC, but the same order must also explain the earlier reads of the process. So a
+    /// process must keep to the order in which it has seen concurrent writes, although another
+    /// process may see a different one.
     pub(super) fn is_causal_memory(&self) -> bool {
         for (index, op) in self.all.iter().enumerate() {
             let session = Set::of(self.all, |other| other.process == op.process);
@@ -81,7 +88,7 @@ impl<'a> CausalOrder<'a> {
         self.can_complete_write_order(&mut Vec::new(), writes)
     }
 
-    /// Tries every way to continue `order` with the `remaining` writes.
+    /// Whether some continuation of `order` with the `remaining` writes explains every read.
     fn can_complete_write_order(&self, order: &mut Vec<usize>, remaining: Set) -> bool {
         if remaining == Set::EMPTY {
             return (0..self.all.len()).all(|index| self.reads_last_write(index, order));

@@ -4,14 +4,15 @@
 //! The real algorithms rely on theorems and shortcuts, in which a mistake gives a wrong verdict.
 //! This module shares no code with them. It enumerates orders of the operations and replays their
 //! values, which takes exponential time but is easy to compare with the definitions. Tests require
-//! both to agree on random histories.
+//! both to agree on random histories. The check of sequential consistency also falls back on this
+//! module for a textbook exercise that writes a value twice.
 //!
 //! It takes at most [`OPERATIONS_MAX`] reads, writes and compare-and-sets of registers. The causal
 //! levels and the session guarantees also need the written values to be unique.
 //!
 //! - `operations` converts the history, and decides the operations of unknown outcome.
-//! - `replay` has linearizability, sequential consistency and PRAM.
-//! - `causality` has CC, CM and CCv, and `sessions` the four session guarantees.
+//! - `replay` has linearizability, sequential consistency and pipelined memory (PRAM).
+//! - `causality` has the three causal levels, and `sessions` the four session guarantees.
 //! - This file has eventual consistency, as [`eventual`](crate::eventual) defines it.
 
 mod causality;
@@ -39,6 +40,8 @@ pub fn holds(history: &History, level: Level) -> Option<bool> {
     let all = operations::of_history(history)?;
     match level {
         Level::Linearizable if history.clock == Clock::PerProcess => None,
+        // These two levels use real time, in which an operation of unknown outcome never completes.
+        // They need such operations as they are, so `settle_unknown` is not applied here.
         Level::Linearizable => Some(replay::is_linearizable(history, &all)),
         Level::Eventual => Some(is_eventual(history, &all)),
         _ => Some(holds_without_real_time(history, &settle_unknown(&all), level)),
@@ -48,6 +51,8 @@ pub fn holds(history: &History, level: Level) -> Option<bool> {
 /// Judges a level that depends only on program order and values. No operation may be *optional*,
 /// that is, of unknown outcome: `settle_unknown` keeps or drops each of those first.
 fn holds_without_real_time(history: &History, all: &[RegisterOperation], level: Level) -> bool {
+    // There is no causal order if causality is cyclic, or if a value that was read was never
+    // written. Either violates all three causal levels.
     let causal_order = || CausalOrder::of(history, all);
     match level {
         Level::Sequential => replay::is_sequential(history, all),
@@ -55,6 +60,7 @@ fn holds_without_real_time(history: &History, all: &[RegisterOperation], level: 
         Level::CausalConvergence => causal_order().is_some_and(|order| order.is_convergent()),
         Level::CausalMemory => causal_order().is_some_and(|order| order.is_causal_memory()),
         Level::Causal => causal_order().is_some_and(|order| order.is_weakly_causal()),
+        // Of the levels of single operations, only the session guarantees remain.
         _ => sessions::holds(history, all, level),
     }
 }
@@ -69,34 +75,39 @@ pub fn last_reads_agree(history: &History) -> Option<bool> {
 }
 
 /// Eventual consistency: every value that was read was written, and the processes' last reads of a
-/// key agree if they began after all its writes had completed. Without a shared clock that cannot
-/// be told, so the run is assumed to have ended idle, and every read counts.
+/// key agree. Only reads *at rest* count, which began after all writes of their key had completed.
 fn is_eventual(history: &History, all: &[RegisterOperation]) -> bool {
-    // Only here are the unknown outcomes settled. Below, a write of unknown outcome must remain: it
-    // never completes, and so no read of its key is *at rest*, that is, invoked after all writes of
-    // the key.
+    // A compare-and-set of unknown outcome may expect a value that was never written, and simply
+    // not have happened. `settle_unknown` drops it, unless its own value was read.
     let reads_unwritten_value = sources(&settle_unknown(all), history.initial).is_none();
     if reads_unwritten_value {
         return false;
     }
     let mut reads_at_rest = Vec::new();
     for read in all.iter().filter(|op| has_surely_read(op)) {
+        // These writes include those of unknown outcome. Such a write may take effect at any later
+        // time, so it never completes, and no read of its key is at rest.
         let mut writes = all.iter().filter(|op| op.write.is_some() && op.key == read.key);
-        if history.clock == Clock::PerProcess || writes.all(|write| write.completed < read.invoked)
-        {
+        let follows_all_writes = writes.all(|write| write.completed < read.invoked);
+        // Without a shared clock the times cannot be compared. The run is then assumed to have
+        // ended idle, and every read counts.
+        if history.clock == Clock::PerProcess || follows_all_writes {
             reads_at_rest.push(read);
         }
     }
     last_of_each_process_agree(&reads_at_rest)
 }
 
-/// A compare-and-set of unknown outcome has returned nothing, so it is not its process's last read.
+/// Whether the operation is known to have read a value. For a compare-and-set of unknown outcome,
+/// `read` is only the value that it expected.
 fn has_surely_read(op: &RegisterOperation) -> bool {
     op.read.is_some() && !op.is_optional
 }
 
 /// Whether, for each key, the last of these reads in each process returned the same value.
 fn last_of_each_process_agree(reads: &[&RegisterOperation]) -> bool {
+    // The last value that the process of `read` read from that key. `reads` is in the order of
+    // invocation and contains `read` itself, so the search always succeeds.
     let last_value = |read: &RegisterOperation| {
         reads.iter().rfind(|last| last.process == read.process && last.key == read.key)?.read
     };

@@ -13,9 +13,12 @@ pub const OPERATIONS_MAX: usize = 16;
 pub(super) struct RegisterOperation {
     pub(super) process: u32,
     pub(super) key: u32,
+    /// The value that a read returned, or that a compare-and-set expected; `None` for a write.
     pub(super) read: Option<Value>,
+    /// The value that it wrote; `None` for a read.
     pub(super) write: Option<Value>,
     pub(super) invoked: Time,
+    /// The largest possible time if the outcome is unknown.
     pub(super) completed: Time,
     /// Its outcome is unknown, so it may not have happened.
     pub(super) is_optional: bool,
@@ -85,6 +88,8 @@ pub(super) fn of_history(history: &History) -> Option<Vec<RegisterOperation>> {
                 Call::Cas { expected, new },
                 Outcome::Unknown | Outcome::Ok(Reply::Flag(true) | Reply::Done),
             ) => (Some(*expected), Some(*new)),
+            // This includes a compare-and-set whose comparison is known to be false. It says only
+            // which value the register did not have, and `read` cannot express that.
             _ => return None,
         };
         let Operation { process, key, invoked, completed, .. } = *operation;
@@ -102,31 +107,16 @@ pub(super) fn of_history(history: &History) -> Option<Vec<RegisterOperation>> {
 }
 
 /// Decides the operations of unknown outcome, for the levels without real time. A write whose value
-/// was read has happened. The others are dropped, which demands the least of the store.
+/// was read has happened. The others are dropped, because a write that nobody read explains
+/// nothing, and could only add constraints. No operation of the result is optional.
 pub(super) fn settle_unknown(all: &[RegisterOperation]) -> Vec<RegisterOperation> {
-    let mut happened = Set::of(all, |op| !op.is_optional);
-    // A compare-and-set that turns out to have happened has read a value too, so repeat.
-    loop {
-        let before = happened;
-        for (index, write) in all.iter().enumerate() {
-            // Every operation that is not in `happened` writes, because `of_history` drops the
-            // reads of unknown outcome. So this never compares `None` with `None`.
-            let reads_it =
-                |reader: usize| all[reader].key == write.key && all[reader].read == write.write;
-            if !happened.contains(index) && happened.iter().any(reads_it) {
-                happened = happened.with(index);
-            }
-        }
-        if happened == before {
-            break;
-        }
-    }
+    let happened = known_to_have_happened(all);
     let mut settled: Vec<RegisterOperation> = happened.iter().map(|index| all[index]).collect();
     for index in 0..settled.len() {
-        // A write of unknown outcome may have taken effect after later operations of its process.
-        // So it moves to a process of its own, with a number that no real process has, and is then
-        // free of their program order. The last operation of a process stays, because it still
-        // follows the earlier ones, and there is no later one that it could be wrongly put before.
+        // A write of unknown outcome may have taken effect after later operations of its process,
+        // so program order must not put it before them. It therefore moves to a process of its
+        // own, with a number that no real process has. If no later operation exists, the write
+        // stays, and so still follows the earlier operations of its process.
         let process = settled[index].process;
         let has_successor = settled[index + 1..].iter().any(|later| later.process == process);
         if settled[index].is_optional && has_successor {
@@ -135,6 +125,31 @@ pub(super) fn settle_unknown(all: &[RegisterOperation]) -> Vec<RegisterOperation
         settled[index].is_optional = false;
     }
     settled
+}
+
+/// The operations that succeeded, and the writes of unknown outcome whose value was read by an
+/// operation that has happened.
+fn known_to_have_happened(all: &[RegisterOperation]) -> Set {
+    let mut happened = Set::of(all, |op| !op.is_optional);
+    // A compare-and-set that turns out to have happened has read a value too, so repeat.
+    loop {
+        let before = happened;
+        for (index, write) in all.iter().enumerate() {
+            if happened.contains(index) {
+                continue;
+            }
+            // `write.write` is never `None` here, because `of_history` drops the reads of unknown
+            // outcome. So an operation that reads nothing does not match.
+            let reads_it =
+                |reader: usize| all[reader].key == write.key && all[reader].read == write.write;
+            if happened.iter().any(reads_it) {
+                happened = happened.with(index);
+            }
+        }
+        if happened == before {
+            return happened;
+        }
+    }
 }
 
 /// Whether `earlier` precedes `later` in the same process.

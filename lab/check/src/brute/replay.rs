@@ -17,6 +17,7 @@ use crate::history::{History, Value};
 /// never completes, so it may be anywhere after its invocation, or be absent.
 pub(super) fn is_linearizable(history: &History, all: &[RegisterOperation]) -> bool {
     let everything = Set::of(all, |_| true);
+    // Equal times do not show which event came first, so such operations count as concurrent.
     let in_real_time = |earlier: usize, later: usize| all[earlier].completed < all[later].invoked;
     replays(history, all, everything, &in_real_time, everything)
 }
@@ -33,6 +34,7 @@ pub(super) fn is_sequential(history: &History, all: &[RegisterOperation]) -> boo
 pub(super) fn is_pipelined(history: &History, all: &[RegisterOperation]) -> bool {
     let writes = Set::of(all, |op| op.write.is_some());
     let program_order = |earlier, later| in_program_order(all, earlier, later);
+    // This visits a process once for each of its operations, which is harmless in a tiny history.
     for process in all.iter().map(|op| op.process) {
         let own = Set::of(all, |op| op.process == process);
         if !replays(history, all, own.union(writes), &program_order, own) {
@@ -61,7 +63,8 @@ struct Search<'a> {
     checked: Set,
     /// The value of each key after the operations that are placed so far.
     registers: Vec<Value>,
-    /// The remaining operations and the registers, wherever the search has failed.
+    /// The states from which the search has failed: the remaining operations and the registers.
+    /// Nothing else affects the rest of a search, so any other path to such a state fails too.
     dead_ends: HashSet<(Set, Vec<Value>)>,
 }
 
@@ -78,6 +81,8 @@ impl Search<'_> {
         for index in remaining.iter() {
             let op = self.all[index];
             let others = remaining.without(index);
+            // An optional operation must be able to stay out, and so may not block another. It
+            // never does: only linearizability has any, and in real time they precede nothing.
             let must_wait = others.iter().any(|other| (self.must_precede)(other, index));
             let current = self.registers[op.key as usize];
             // An operation outside `checked` may read anything. For example, in one process's order
@@ -87,6 +92,8 @@ impl Search<'_> {
             if must_wait || reads_wrong_value {
                 continue;
             }
+            // Place the operation, and undo that if the others cannot follow. A read leaves its
+            // register as it is.
             self.registers[op.key as usize] = op.write.unwrap_or(current);
             if self.can_place(others) {
                 return true;

@@ -2,9 +2,10 @@
 //! histories, for the brute-force checker in the parent module.
 //!
 //! Each guarantee names writes that a read must not miss. The read violates it if such a write is
-//! *newer* than the read's *source*, which is the write that it returned. For example, a process
-//! writes 1 and then 2, and then reads 1: its own write of 2 is newer, so it does not read its
-//! writes. Every condition is evaluated by scanning the operations, in polynomial time.
+//! *newer* than the read's *source*, which is the write that it returned. A write is newer if the
+//! reading process can tell, from program order and its own reads, that it came after the source.
+//! For example, a process writes 1 and then 2, and then reads 1: its own write of 2 is newer, so it
+//! does not read its writes. Every condition is evaluated by scanning the operations.
 //!
 //! An operation is named by its index in `all`, which is in the order of invocation. So within one
 //! process, a smaller index is earlier in *program order*. A process has *seen* a write if it has
@@ -34,8 +35,8 @@ pub(super) fn holds(history: &History, all: &[RegisterOperation], level: Level) 
         }
         _ => match CausalOrder::of(history, all) {
             Some(causal) => reads.any(|read| read.misses_causal_write(&causal)),
-            // Causality has a cycle. It must lead from a read to a later write of the same process,
-            // and writes follow reads is the only guarantee about that order.
+            // Causality has a cycle. To leave a process again, a cycle must lead from a read to a
+            // later write of that process. Only *writes follow reads* is about that order.
             None => true,
         },
     };
@@ -93,19 +94,28 @@ impl Read<'_> {
         // A return to the initial value is found by `misses_write_read_before`.
         let Some(source) = self.sources[self.index] else { return false };
         let key = self.all[self.index].key;
-        self.own_reads_before(self.index)
-            .skip_while(|&read| self.sources[read] != Some(source))
-            .any(|read| self.all[read].key == key && self.sources[read] != Some(source))
+        let mut has_read_source = false;
+        for read in self.own_reads_before(self.index) {
+            if self.sources[read] == Some(source) {
+                has_read_source = true;
+            } else if has_read_source && self.all[read].key == key {
+                return true;
+            }
+        }
+        false
     }
 
-    /// Writes follow reads: a write lies causally between the source and this read. If the process
-    /// can tell that without the reads of others, one of the other guarantees is violated instead.
+    /// Writes follow reads: a write lies causally between the source and this read, but only by way
+    /// of other processes' reads. For example, q writes x=1; s reads x=1 and writes y=1; p reads
+    /// y=1, and then the initial value of x.
     fn misses_causal_write(&self, causal: &CausalOrder<'_>) -> bool {
         for writer in self.processes() {
             let is_in_past = |write| causal.precedes(write, self.index);
             let Some(write) = self.last_write_by(writer, is_in_past) else { continue };
+            // Without a source the read returned the initial value, which every write replaces.
             let replaces_source =
                 self.sources[self.index].is_none_or(|source| causal.precedes(source, write));
+            // What the process can tell by itself violates one of the other guarantees instead.
             let is_evident_to_process = self.knows(write) && self.is_newer_than_source(write);
             if replaces_source && !is_evident_to_process {
                 return true;
@@ -123,7 +133,8 @@ impl Read<'_> {
         if writer == self.all[source].process {
             return source < write;
         }
-        // Writes of two processes are ordered only if this process made one after seeing the other.
+        // The two writes are by different processes. Only a read can order them, and this process
+        // knows only its own reads. So it must have made `write` itself, after seeing the source.
         writer == self.process && self.has_seen_by(source, write)
     }
 

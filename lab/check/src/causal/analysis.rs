@@ -3,7 +3,8 @@
 //!
 //! A *session* is the sequence of one process's operations. The *causal order* leads along each
 //! session (program order), and from each write to the reads of its value (reads-from). A *bad
-//! pattern* is a set of operations that a level forbids.
+//! pattern* is a set of operations that a level forbids. The causal order is stored as *vector
+//! clocks*: for each operation, how many operations of each session precede it.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -15,22 +16,28 @@ use crate::causal::violation::BadPattern;
 use crate::reads_from::ReadsFrom;
 use crate::verdict::{Exhausted, Level};
 
-/// The session guarantees that are violated, each with the first pattern that violates it.
+/// The violated ones among the four session guarantees, such as read your writes. Each has the
+/// first pattern that violates it. A guarantee without an entry holds.
 pub(super) type SessionViolations = BTreeMap<Level, BadPattern>;
 
 /// A history, prepared for the search for bad patterns.
 pub(crate) struct Analysis<'a> {
+    /// The operations, in sessions, with the write that each read saw.
     pub(crate) reads_from: &'a ReadsFrom,
+    /// For each write, the reads of its value.
     pub(crate) readers: Readers,
+    /// For each key, its writes, grouped by session.
     pub(crate) key_writes: KeyWrites,
-    /// The transitive closure of program order and reads-from. It is `Err` if they form a cycle.
+    /// The clocks of the causal order, and a topological order of all operations. If causality is
+    /// cyclic, it is `Err` with the operations that could be sorted. The cycle is among the others.
     pub(crate) causal: CausalOrder,
-    /// Filled when the first session guarantee is checked.
+    /// Filled when the first session guarantee is checked, because one pass judges all four.
     pub(super) session_violations: OnceCell<SessionViolations>,
 }
 
 impl<'a> Analysis<'a> {
-    /// Fails if the vector clocks would not fit into the budget's memory.
+    /// Fails if the vector clocks would not fit into the budget's memory. A cyclic causal order is
+    /// no failure: it is a violation to report, and levels that ignore that order may still hold.
     pub(crate) fn of(
         reads_from: &'a ReadsFrom,
         budget: &Budget,
@@ -43,7 +50,8 @@ impl<'a> Analysis<'a> {
     }
 
     /// Prepares a *saturation* of this history, which adds to the causal order the edges that the
-    /// reads force. It allocates clocks of its own, so reuse it.
+    /// reads force. For example, a write that precedes a read of its key must also precede the
+    /// write that the read saw. A saturation allocates clocks of its own, so reuse it.
     pub(crate) fn saturation(&self, budget: &Budget) -> Result<Saturation<'_>, Exhausted> {
         Saturation::new(self.reads_from, &self.readers, &self.key_writes, budget)
     }

@@ -12,6 +12,9 @@
 //! beyond their predecessor in the session, except for their own position. So clocks are stored in
 //! *rows*, which operations share until one of them must write (copy on write). The entry for an
 //! operation's own session follows from its position, and is never read from a row.
+//!
+//! `ReadsFrom` numbers the operations session by session, so within one session the smaller number
+//! is the earlier operation. An operation's *position* counts from 0 within its session.
 
 use crate::budget::Budget;
 use crate::reads_from::{Op, ReadsFrom};
@@ -47,8 +50,9 @@ const SHARED: u32 = u32::MAX;
 impl Clocks {
     /// Clocks in which each operation knows only its own session.
     ///
-    /// Fails if the budget's memory does not suffice for the causal order, which may need a row for
-    /// each read of another session's write.
+    /// Fails if the budget's memory does not suffice for the causal order. In that order only a
+    /// read of another session's write learns more than its predecessor, so each such read may need
+    /// a row. A caller that adds further edges must watch `bytes` itself.
     pub fn zero(reads_from: &ReadsFrom, budget: &Budget) -> Result<Clocks, Exhausted> {
         let width = reads_from.sessions();
         let rows = reads_from.ops().filter(|&op| reads_other_session(reads_from, op)).count();
@@ -114,8 +118,8 @@ impl Clocks {
     pub fn join(&mut self, reads_from: &ReadsFrom, a: Op, b: Op) -> bool {
         let session = reads_from.session_of(a);
         if session == reads_from.session_of(b) {
-            // An edge against program order closes a cycle. Clocks cannot express that; the next
-            // topological sort finds it.
+            // An edge that leads backwards in a session closes a cycle. Clocks cannot express that,
+            // so it is ignored here. The caller finds it when it sorts the graph topologically.
             return a < b && self.join_rows(reads_from, a, b);
         }
         let mut has_grown = self.join_rows(reads_from, a, b);
@@ -139,18 +143,20 @@ impl Clocks {
         }
         let own_session = reads_from.session_of(op);
         let mut has_grown = false;
-        // If `op` knows nothing that its predecessor does not, it can share the predecessor's row.
-        // The entry for their own session is never read from a row, so it is not compared.
         let mut previous_knows_all = true;
         let entries = self.row_of(previous).iter().zip(self.row_of(op));
         for (session, (inherited, known)) in entries.enumerate() {
-            has_grown |= inherited > known && session != own_session;
-            previous_knows_all &= inherited >= known || session == own_session;
+            // The entry for their own session is never read from a row, so it is not compared.
+            let is_compared = session != own_session;
+            has_grown |= is_compared && inherited > known;
+            previous_knows_all &= !is_compared || inherited >= known;
         }
+        // If `op` knows something that its predecessor does not, it needs a row of its own.
         if !previous_knows_all {
             return self.join_rows(reads_from, previous, op);
         }
-        // The two share a row. A write by either would now change the past of the other.
+        // Otherwise the joined clock equals the predecessor's, so the two share that row. It loses
+        // its owner, because a write by either operation would change the past of the other.
         self.row[op as usize] = previous_row;
         self.owner[previous_row as usize] = SHARED;
         has_grown
@@ -201,6 +207,7 @@ impl Clocks {
         self.owner.push(owner);
         self.row_count += 1;
         let (chunk, offset) = self.locate(number);
+        // After `clear` the chunk may exist already. Its old entries are overwritten below.
         if chunk == self.chunks.len() {
             self.chunks.push(vec![0; CHUNK_ROWS * self.width].into_boxed_slice());
         }
@@ -221,10 +228,11 @@ impl Clocks {
         if row_of_a == self.row[b as usize] || row_of_a == ZERO_ROW {
             return false;
         }
-        // Compare before writing, so that `b` keeps sharing its row if it learns nothing. The entry
-        // for its own session is not kept in its row, and would only look like growth.
+        // Compare before writing, so that `b` keeps sharing its row if it learns nothing.
         let own_session = reads_from.session_of(b);
         self.copy_to_scratch(row_of_a);
+        // `a` may know operations of the session of `b`. The row of `b` does not store that entry,
+        // so it would wrongly look like growth.
         self.scratch[own_session] = 0;
         let grows = self.scratch.iter().zip(self.row_of(b)).any(|(new, known)| new > known);
         if !grows {

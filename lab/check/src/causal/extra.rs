@@ -1,4 +1,8 @@
-//! Stores the edges that rules derive, in addition to program order and reads-from.
+//! Stores the extra edges of the graph "must come before" over a history's operations.
+//!
+//! The history itself gives two kinds of edges: program order, within each process, and reads-from,
+//! from a write to the reads of its value. The rules of a consistency level *derive* more. For
+//! example, if a process writes x=1 and then reads x=2, the write of 1 must precede the write of 2.
 //!
 //! Edges are numbered from 0 in the order in which they are added. The edges that leave an
 //! operation form a linked list through these numbers, newest first, and so do the edges that enter
@@ -13,8 +17,9 @@ pub struct Derived {
     pub before: Op,
     /// The later operation.
     pub after: Op,
-    /// The read that forces this order. It is `before` itself if the edge puts a read before a
-    /// write that overwrites its value.
+    /// The read that forces this order. If the edge orders two writes, this read came after
+    /// `before` and yet returned the value of `after`. If the edge puts a read before a write that
+    /// overwrites its value, this read is `before` itself.
     pub because: Op,
 }
 
@@ -49,6 +54,7 @@ impl Extra {
     pub fn push(&mut self, edge: Derived) {
         let number = self.edges.len() as u32;
         self.edges.push(edge);
+        // The edge becomes the head of both its lists, and links to their former heads.
         self.out_next.push(std::mem::replace(&mut self.out_head[edge.before as usize], number));
         self.in_next.push(std::mem::replace(&mut self.in_head[edge.after as usize], number));
     }
@@ -76,11 +82,12 @@ impl Extra {
     /// comes with its own number. The proof of a derived edge may use only older edges, or it could
     /// be circular.
     pub fn after_until(&self, op: Op, number: usize) -> impl Iterator<Item = (usize, &Derived)> {
+        // The list is sorted newest first, so the edges that are too new are all at its start.
         let mut at = self.out_head[op as usize];
+        while at != END && at as usize >= number {
+            at = self.out_next[at as usize];
+        }
         std::iter::from_fn(move || {
-            while at as usize >= number && at != END {
-                at = self.out_next[at as usize];
-            }
             let current = at as usize;
             let edge = self.edges.get(current)?;
             at = self.out_next[current];
@@ -94,6 +101,7 @@ impl Extra {
     }
 }
 
+/// The edges of the list that starts at `head`. It stops at `END`, for which `get` finds no edge.
 fn linked_list<'a>(
     edges: &'a [Derived],
     next: &'a [u32],

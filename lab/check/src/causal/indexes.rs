@@ -1,10 +1,12 @@
-//! Two indexes of a [`ReadsFrom`]: the reads of each write, and the writes of each key.
+//! Two indexes for the causal checks: the reads of each write, and the writes of each key. They are
+//! built from a [`ReadsFrom`], which is a history with the *source* of each read: the write it saw.
 //!
 //! Both keep all their lists in one array, one list after another, so that a long history does not
 //! need an allocation for each list. List `i` is the range `starts[i]..starts[i + 1]`.
 //!
-//! A *session* is the sequence of one process's operations. An operation's *past* is the set of
-//! operations that must come before it.
+//! A *session* is the sequence of one process's operations, in *program order*. Operations are
+//! numbered session by session, so each session is a range of numbers. An operation's *past* is the
+//! set of operations that must come before it.
 
 use std::ops::Range;
 
@@ -21,7 +23,8 @@ pub struct Readers {
 impl Readers {
     /// Builds the index by a counting sort, in linear time.
     pub fn of(reads_from: &ReadsFrom) -> Readers {
-        // Count the reads of each write. The running sum of the counts gives the starts.
+        // Count the reads of each write in the entry after its own. The running sum then gives each
+        // write the number of reads of all earlier writes, which is where its list starts.
         let mut starts = vec![0u32; reads_from.len() + 1];
         for write in reads_from.ops().filter_map(|op| reads_from.source_write(op)) {
             starts[write as usize + 1] += 1;
@@ -30,6 +33,7 @@ impl Readers {
             starts[i] += starts[i - 1];
         }
 
+        // Put each read into the next free place of its source's list.
         let mut next_free = starts.clone();
         let mut readers = vec![0; starts[reads_from.len()] as usize];
         for op in reads_from.ops() {
@@ -83,6 +87,7 @@ impl KeyWrites {
 
         let mut groups: Vec<Group> = Vec::new();
         let mut starts = vec![0; reads_from.keys() + 1];
+        // The key and the session of the last group.
         let mut current = None;
         for (i, &write) in writes.iter().enumerate() {
             let key = reads_from.key(write);
@@ -90,11 +95,13 @@ impl KeyWrites {
             if current != Some((key, session)) {
                 current = Some((key, session));
                 groups.push(Group { session, from: i as u32, to: i as u32 });
+                // The key's list now ends after this group, and there the next key's list starts.
                 starts[key as usize + 1] = groups.len() as u32;
             }
             groups.last_mut().expect("a group was just opened").to += 1;
         }
-        // A key without writes has an empty list, which ends where the previous list ends.
+        // The end of the list is still 0 for a key without writes. Its list is empty, so it must
+        // end where the previous list ends.
         for i in 1..starts.len() {
             starts[i] = starts[i].max(starts[i - 1]);
         }
@@ -129,9 +136,11 @@ impl KeyWrites {
         &self.writes[group.from as usize..group.to as usize]
     }
 
-    /// The last write of a group among the first `prefix` operations of its session.
+    /// The last write of a group among the first `prefix` operations of its session; `None` if all
+    /// its writes come later.
     pub fn last_within(&self, reads_from: &ReadsFrom, group: &Group, prefix: u32) -> Option<Op> {
         let writes = self.of_group(group);
+        // The number of the first operation that is not in the prefix.
         let end = reads_from.session(group.session as usize).start + prefix;
         let count = writes.partition_point(|&write| write < end);
         writes[..count].last().copied()

@@ -1,16 +1,24 @@
 //! Checks causal memory (CM) and pipelined memory (PRAM). In both, each process may see the writes
 //! in an order of its own, but that one order must explain all its reads.
 //!
+//! A *session* is the sequence of one process's operations, in *program order*. A read's *source*
+//! is the write that it saw, and a *reads-from* edge leads from the source to the read. An
+//! operation's *causal past* is all that precedes it by these two orders. *Weak causality* requires
+//! only that no read returns a value that was overwritten in its causal past.
+//!
 //! For example, p writes x=1, while q writes x=2, reads x=1, and reads x=2. The first read puts 2
 //! before 1, and the second puts 1 before 2. That violates both levels, but not weak causality.
+//!
+//! A *saturation* ([`saturate`](super::saturate)) derives such edges until no more follow: a write
+//! that comes before a read of its key must come before that read's source. Applied to the reads of
+//! one session, it gives that session's *happened-before* order.
 //!
 //! "A history is causal memory if for each operation `o` there is an order of the writes in its
 //! causal past, and of the operations before it in its session, that explains what those returned"
 //! (POPL'17, definition 3.3; [`causal`](super) has the reference). Beyond those of weak causality,
-//! it has two bad patterns in the *happened-before* order, which [`saturate`](super::saturate)
-//! computes: a cycle (*CyclicHB*), and a write before a read of the initial value
-//! (*WriteHBInitRead*). That order only grows along a session, so only the last operation of each
-//! session has to be checked.
+//! it has two bad patterns in the happened-before order: a cycle (*CyclicHB*), and a write before a
+//! read of the initial value (*WriteHBInitRead*). That order only grows along a session, so only
+//! the last operation of each session has to be checked.
 //!
 //! In pipelined memory (Lipton and Sandberg, 1988) other processes' reads have no effect: "each
 //! process sees every other process's writes in that one's order". The same saturation decides it,
@@ -18,11 +26,6 @@
 //!
 //! The cost is one saturation for each session, `O(n k² log n)` in all for n operations of k
 //! sessions. A cheaper test first skips each session for which saturation would derive nothing.
-//!
-//! A *session* is the sequence of one process's operations. A read's *source* is the write that it
-//! saw. A *saturation* derives edges until no more follow: a write that comes before a read of its
-//! key must come before that read's source. *Weak causality* requires only that no read returns a
-//! value that was overwritten in its causal past.
 
 use crate::budget::Budget;
 use crate::causal::analysis::Analysis;
@@ -42,6 +45,7 @@ pub(super) fn causal_memory(
     let reads_from = analysis.reads_from;
     // A cyclic causal order is a pattern of weak causality, which the caller has excluded.
     let Ok((clocks, _)) = &analysis.causal else { return Ok(None) };
+    // The messages for the two patterns. `unfold` picks one, and finds the operations that show it.
     let names = [
         "CyclicHB: no order of its own explains what this process read",
         "WriteHBInitRead: this process must have seen a write before it read the initial value",
@@ -56,6 +60,8 @@ pub(super) fn causal_memory(
             continue;
         }
         let saturation = get_or_create(&mut reusable, analysis, budget)?;
+        // Only the causal past of the last operation takes part. Its vector clock describes that
+        // past, by the length of a prefix of each session.
         let last = reads_from.session(session).end - 1;
         let prefix = clocks.all(reads_from, last);
         let view = View::Past { session, prefix: &prefix };
@@ -74,6 +80,8 @@ fn orders_concurrent_writes(analysis: &Analysis, clocks: &Clocks, read: Op) -> b
     // A read of the initial value has no write of its key in its causal past, because weak
     // causality holds.
     let Some(source) = reads_from.source_write(read) else { return false };
+    // A group is the writes of one session to the key. Only its last write in the read's past
+    // matters: if that one is before the source, so are the earlier ones.
     for group in analysis.key_writes.groups(reads_from.key(read)) {
         let writer = group.session as usize;
         let prefix = clocks.seen_before(reads_from, read, writer);
@@ -82,7 +90,6 @@ fn orders_concurrent_writes(analysis: &Analysis, clocks: &Clocks, read: Op) -> b
             continue;
         }
         if let Some(write) = analysis.key_writes.last_within(reads_from, group, prefix)
-            && write != source
             && !clocks.at_or_before(reads_from, write, source)
         {
             return true;
@@ -118,10 +125,10 @@ pub(super) fn pipelined(
     Ok(None)
 }
 
-/// Whether program order and the session's own reads explain the session without any derived edge.
-/// They do if, at each read, the process has seen no write of the key except the source and the
-/// earlier writes of the source's session. If not, the session may still be pipelined, and a
-/// saturation decides.
+/// The cheaper test for pipelined memory: whether a saturation would derive no edge, and find no
+/// pattern. That is so if, at each read, the process has seen no write of the key except the source
+/// and the earlier writes of the source's session. If the test fails, the session may still be
+/// pipelined, and a saturation decides.
 ///
 /// `seen` is scratch space: for each session, how many of its operations this session has seen.
 fn is_plainly_pipelined(analysis: &Analysis, session: usize, seen: &mut [u32]) -> bool {
@@ -135,9 +142,11 @@ fn is_plainly_pipelined(analysis: &Analysis, session: usize, seen: &mut [u32]) -
             if reads_own_future {
                 return false;
             }
+            // With the source, the process has seen all earlier operations of the writer.
             seen[writer] = seen[writer].max(reads_from.position(source) + 1);
         }
-        // A process has seen all its own earlier operations.
+        // A process has seen all its own earlier operations. `op` itself does not count, or a
+        // compare-and-set would find its own write before its read.
         seen[session] = reads_from.position(op);
         if reads_from.reads(op) && has_rival_write(analysis, op, seen) {
             return false;
@@ -147,7 +156,7 @@ fn is_plainly_pipelined(analysis: &Analysis, session: usize, seen: &mut [u32]) -
 }
 
 /// Whether, in any session's `seen` prefix, the newest write of the key is not the one that `read`
-/// returned.
+/// returned. A read of the initial value has no source, so every write that was seen is its rival.
 fn has_rival_write(analysis: &Analysis, read: Op, seen: &[u32]) -> bool {
     let reads_from = analysis.reads_from;
     let source = reads_from.source_write(read);

@@ -4,6 +4,13 @@
 //! *Reads-from* leads from a write to each read that returned its value. The *causal order* is the
 //! transitive closure of the two. The levels here depend only on these orders, not on real time.
 //!
+//! - *Weak causal consistency* (CC): no read returns a value that was overwritten in its causal
+//!   past.
+//! - *Causal convergence* (CCv): in addition, all processes agree on one order of the writes.
+//! - *Causal memory* (CM): in addition to CC, each process keeps to one order of its own.
+//! - *Pipelined memory* (PRAM): like CM, but a process need respect only program order and its own
+//!   reads.
+//!
 //! Checking one history is NP-complete in general. It is polynomial if every value is written once,
 //! because a history then violates a level exactly when it contains one of a few *bad patterns*
 //! ("On verifying causal consistency": Bouajjani, Enea, Guerraoui, Hamza, POPL'17). For example, p
@@ -12,9 +19,9 @@
 //! optimal weak database isolation tester" (Møldrup and Pavlogiannis, 2025).
 //!
 //! Each of these modules has its patterns and their cost:
-//! - `patterns`: weak causal consistency (CC) and causal convergence (CCv)
-//! - `memory`: causal memory (CM) and pipelined memory (PRAM), by means of [`saturate`]
-//! - `session`: the four session guarantees
+//! - `patterns`: CC and CCv
+//! - `memory`: CM and PRAM, by means of [`saturate`]
+//! - `session`: the four session guarantees, such as read your writes
 //!
 //! They build on [`clocks`] and [`order`]. `unfold` finds the operations behind a derived edge.
 
@@ -42,9 +49,9 @@ pub(crate) use patterns::{convergence, weak_causal};
 pub(crate) use unfold::unfold;
 use violation::BadPattern;
 
-/// The levels that this module checks, strong to weak. They are all levels of single operations
-/// except the three that the pattern below names. If `Level::ALL` no longer has that shape,
-/// compilation fails.
+/// The levels that this module checks, strong to weak: all levels of single operations except
+/// linearizability, sequential consistency and eventual consistency. They are cut out of
+/// `Level::ALL`, so that compilation fails if that list changes its length or its ends.
 pub const LEVELS: [Level; 8] = {
     let [Level::Linearizable, Level::Sequential, levels @ .., Level::Eventual] = Level::ALL else {
         panic!()
@@ -60,6 +67,7 @@ impl Analysis<'_> {
         level: Level,
         budget: &Budget,
     ) -> Result<Option<BadPattern>, Exhausted> {
+        // This comes first, because the checks below ignore a read of a value that nobody wrote.
         if let Some(read) = self.reads_from.thin_air() {
             let name = "ThinAirRead: a read returned a value that nobody wrote";
             return Ok(Some(BadPattern::single(name, read)));
@@ -106,7 +114,8 @@ pub fn violates(reads_from: &ReadsFrom, level: Level, budget: &Budget) -> Result
 }
 
 /// Checks CCv, CM, CC, PRAM and the four session guarantees, in this order. Each verdict comes with
-/// the name of its algorithm.
+/// the name of its algorithm. All verdicts are unknown if the history does not show which write
+/// each read saw, or if the vector clocks do not fit into the budget's memory.
 ///
 /// ```
 /// use synod_check::{budget::Budget, causal, generate::Script, verdict::Level};
@@ -122,7 +131,9 @@ pub fn check(history: &History, budget: &Budget) -> Vec<(Level, Verdict, String)
         Ok(reads_from) => reads_from,
         Err(reason) => {
             let limit = match reason {
+                // Several writes wrote the value that some read returned.
                 Undecidable::Ambiguous { .. } => Limit::AmbiguousReads,
+                // The history is too long, or has operations that are not about registers.
                 _ => Limit::Unsupported,
             };
             return all_unknown(&Exhausted { limit, progress: reason.words(history) });
@@ -186,7 +197,8 @@ fn evidence(
     pattern: BadPattern,
     budget: &Budget,
 ) -> Evidence {
-    // A part that exhausts the budget proves nothing, so it counts as having no pattern.
+    // Shrinking removes operations, and calls `find` to see whether the remaining part still
+    // violates the level. A part that exhausts the budget proves nothing, and so gives `None`.
     let mut find = |part: &ReadsFrom| {
         let analysis = Analysis::of(part, budget).ok()?;
         analysis.find(level, budget).ok()?

@@ -10,9 +10,10 @@
 //! and then writes y, then p's write is causally before q's. With extra edges, the closure also has
 //! the orders that the reads force under causal memory or sequential consistency.
 //!
-//! A closure is never stored as a relation, but as vector [`clocks`](super::clocks), which are
-//! filled in topological order. Sorting takes linear time, and the clocks take `O(k)` for each edge
-//! in a history of k sessions.
+//! A closure is never stored as a relation, but as vector [`clocks`](super::clocks). The *past* of
+//! an operation is all that precedes it, and its *clock* says how many operations of each session
+//! are in that past. Clocks are filled in topological order. Sorting takes linear time, and the
+//! clocks take `O(k)` for each edge in a history of k sessions.
 
 pub use crate::causal::extra::{Derived, Extra};
 pub use crate::causal::indexes::{Group, KeyWrites, Readers};
@@ -27,12 +28,14 @@ use crate::verdict::Exhausted;
 pub enum View<'a> {
     /// The whole history.
     Everything,
-    /// For pipelined memory: all operations, but only the reads-from edges into one session.
+    /// For pipelined memory: all operations, but only the reads-from edges into one session. At
+    /// that level, what other processes have read does not constrain a process.
     Pipelined {
         /// The session whose reads must be explained.
         session: usize,
     },
-    /// For causal memory: the causal past of one session's last operation.
+    /// For causal memory: the causal past of one session's last operation. The reads of other
+    /// sessions carry causality, so their edges count, but only this session's reads are checked.
     Past {
         /// The session whose reads must be explained.
         session: usize,
@@ -76,7 +79,7 @@ impl View<'_> {
 ///
 /// Returns `None` if the graph has a cycle. Then `order` lacks the operations on or after a cycle,
 /// and [`cycle`] finds one. Operations are placed in the order in which they become ready, so the
-/// sessions take turns.
+/// sessions are interleaved.
 pub fn topological(
     reads_from: &ReadsFrom,
     readers: &Readers,
@@ -90,9 +93,10 @@ pub fn topological(
     let mut view_size = 0;
     for op in reads_from.ops().filter(|&op| view.contains(reads_from, op)) {
         view_size += 1;
-        let predecessors = u32::from(reads_from.position(op) > 0)
-            + u32::from(view.source(reads_from, op).is_some())
-            + extra.before(op).count() as u32;
+        let has_previous = reads_from.position(op) > 0;
+        let has_source = view.source(reads_from, op).is_some();
+        let extra_edges = extra.before(op).count() as u32;
+        let predecessors = u32::from(has_previous) + u32::from(has_source) + extra_edges;
         waits_for[op as usize] = predecessors;
         if predecessors == 0 {
             order.push(op);
@@ -118,6 +122,7 @@ pub fn topological(
             release(next);
         }
         for &reader in readers.of_write(op) {
+            // A reads-from edge that the view lacks was not counted in `waits_for`.
             if view.source(reads_from, reader).is_some() {
                 release(reader);
             }
@@ -133,7 +138,8 @@ pub fn topological(
 /// cyclic, the error holds the operations that [`topological`] could place.
 pub type CausalOrder = Result<(Clocks, Vec<Op>), Vec<Op>>;
 
-/// Computes the causal order. Fails if its clocks would not fit into the budget's memory.
+/// Computes the causal order. Fails if its clocks would not fit into the budget's memory. A cycle
+/// is a fact about the history and no failure, so it is returned as `Ok(Err(..))`.
 pub fn causal_clocks(
     reads_from: &ReadsFrom,
     readers: &Readers,
@@ -145,6 +151,7 @@ pub fn causal_clocks(
     if topological(reads_from, readers, &no_edges, View::Everything, &mut order).is_none() {
         return Ok(Err(order));
     }
+    // In this order the clocks of an operation's predecessors are final, so one pass suffices.
     for &op in &order {
         advance(reads_from, &no_edges, View::Everything, &mut clocks, op);
     }
@@ -159,6 +166,8 @@ pub fn advance(
     clocks: &mut Clocks,
     op: Op,
 ) -> bool {
+    // Program order comes first. The operation can then share the stored clock of its predecessor,
+    // and needs a copy only if one of the other edges adds to it.
     let mut has_grown = clocks.follow(reads_from, op);
     if let Some(write) = view.source(reads_from, op) {
         has_grown |= clocks.join(reads_from, write, op);
@@ -187,17 +196,27 @@ pub fn cycle(reads_from: &ReadsFrom, extra: &Extra, view: View, placed: &[Op]) -
     while index_on_path[op as usize] == NOT_ON_PATH {
         index_on_path[op as usize] = path.len() as u32;
         path.push(op);
-        op = view
-            .source(reads_from, op)
-            .filter(&is_stuck)
-            .or_else(|| extra.before(op).map(|edge| edge.before).find(&is_stuck))
-            .or_else(|| reads_from.previous(op).filter(&is_stuck))
+        op = predecessors_of(reads_from, extra, view, op)
+            .find(is_stuck)
             .expect("what could not be placed waits for something that could not be placed");
     }
-    // The walk may have started outside the cycle.
+    // The walk may have started outside the cycle, which begins at the operation met twice.
     path.drain(..index_on_path[op as usize] as usize);
+    // The walk followed the edges backwards.
     path.reverse();
     ends_of_runs(reads_from, &path)
+}
+
+/// The start of each edge into `op`: by reads-from, by the extra edges, and by program order.
+fn predecessors_of(
+    reads_from: &ReadsFrom,
+    extra: &Extra,
+    view: View,
+    op: Op,
+) -> impl Iterator<Item = Op> {
+    let source = view.source(reads_from, op);
+    let derived = extra.before(op).map(|edge| edge.before);
+    source.into_iter().chain(derived).chain(reads_from.previous(op))
 }
 
 /// A cycle without the operations that lie between their two neighbours in a session. One step of

@@ -19,6 +19,10 @@
 //! five. As in AWDIT (Møldrup and Pavlogiannis, 2025), only the last write of each session before a
 //! read matters, because program order covers the earlier ones. That takes `O(n k)` clock lookups
 //! for n operations of k sessions, and at most as many conflict edges.
+//!
+//! A *group* is the writes of one session to one key. The *clock* of an operation describes its
+//! causal past, by the length of a prefix of each session. A pattern is reported as a cycle of
+//! *steps*, each of which says why one operation must come before another.
 
 use crate::causal::analysis::Analysis;
 use crate::causal::clocks::Clocks;
@@ -52,6 +56,8 @@ pub(crate) fn weak_causal(analysis: &Analysis) -> Option<BadPattern> {
         Ok((clocks, _)) => clocks,
         Err(placed) => return Some(cyclic_causality(reads_from, placed)),
     };
+    // Any stale read refutes the level. Of the first few, report the one with the fewest operations
+    // in its explanation.
     reads_from
         .ops()
         .filter(|&op| reads_from.reads(op))
@@ -72,19 +78,22 @@ pub(super) fn overwritten<'a>(
     key_writes.groups(reads_from.key(read)).iter().filter_map(move |group| {
         let newer = newest_before(reads_from, key_writes, clocks, read, group)?;
         let overwrites = match reads_from.source(read) {
+            // Every write overwrites the initial value.
             Source::Initial => true,
+            // A write that is only concurrent with the source does not make the read stale.
             Source::Write(source) => {
                 newer != source && clocks.at_or_before(reads_from, source, newer)
             }
+            // The operation does not read, or is a ThinAirRead, which the callers report.
             Source::Nothing | Source::ThinAir => false,
         };
         overwrites.then_some(StaleRead { read, newer })
     })
 }
 
-/// The newest write that is causally before `read` in a *group*, the writes of one session to one
-/// key. Returns `None` also if the clocks show at once that this write is the read's source or
-/// causally before it, and so cannot matter.
+/// The newest write of a group that is causally before `read`. Returns `None` also if the clocks
+/// show at once that this write is the read's source or causally before it. Such a write neither
+/// makes the read stale nor needs a conflict edge.
 fn newest_before(
     reads_from: &ReadsFrom,
     key_writes: &KeyWrites,
@@ -122,21 +131,20 @@ fn stale_read_pattern(analysis: &Analysis, clocks: &Clocks, stale: StaleRead) ->
     let reads_from = analysis.reads_from;
     let StaleRead { read, newer } = stale;
     let Some(source) = reads_from.source_write(read) else {
+        // The read returned the initial value.
         let write = nearest_write(analysis, clocks, read, newer);
         let mut steps = causal_path(reads_from, clocks, write, read);
         steps.push(Step { before: read, after: write, why: Why::Overwrites });
         let name = "WriteCOInitRead: a write causally precedes a read of the initial value";
         return BadPattern::of(name, steps);
     };
-    // Here `newer` itself is cited, because an earlier write of its session need not come after the
-    // source.
+    // `nearest_write` cannot be used here, because a write before `newer` in its session need not
+    // come after the source.
     let mut steps = causal_path(reads_from, clocks, source, newer);
     steps.extend(causal_path(reads_from, clocks, newer, read));
     steps.push(Step { before: read, after: newer, why: Why::Overwrites });
     let name = "WriteCORead: a newer write causally precedes a read of an older one";
-    let mut pattern = BadPattern::of(name, steps);
-    pattern.add(&[source, newer, read]);
-    pattern
+    BadPattern::of(name, steps)
 }
 
 /// Chooses the write to cite against a read of the initial value. `newest` refutes the read, and so
@@ -212,6 +220,7 @@ pub(crate) fn convergence(analysis: &Analysis) -> Option<BadPattern> {
     let mut placed = Vec::with_capacity(reads_from.len());
     let sorted =
         topological(reads_from, &analysis.readers, &conflicts, View::Everything, &mut placed);
+    // A topological order exists exactly if causality and the conflict edges have no cycle.
     if sorted.is_some() {
         return None;
     }
@@ -248,7 +257,6 @@ fn conflict_edges(analysis: &Analysis, clocks: &Clocks) -> Extra {
         let Some(source) = reads_from.source_write(read) else { continue };
         for group in key_writes.groups(reads_from.key(read)) {
             if let Some(newest) = newest_before(reads_from, key_writes, clocks, read, group)
-                && newest != source
                 && !clocks.at_or_before(reads_from, newest, source)
             {
                 conflicts.push(Derived { before: newest, after: source, because: read });
@@ -258,8 +266,8 @@ fn conflict_edges(analysis: &Analysis, clocks: &Clocks) -> Extra {
     conflicts
 }
 
-/// Looks for a cycle with at most two conflict edges, joined by causality. It is easier to follow
-/// than the arbitrary cycle that [`cycle`] finds.
+/// Looks for a cycle of two conflict edges, in which causality leads from the end of each edge to
+/// the start of the other. It is easier to follow than the arbitrary cycle that [`cycle`] finds.
 fn short_cycle(
     reads_from: &ReadsFrom,
     clocks: &Clocks,
@@ -281,7 +289,8 @@ fn short_cycle(
             if !is_cycle {
                 continue;
             }
-            // One edge may end at the very write at which the other starts.
+            // One edge may end at the very write at which the other starts, and that write must be
+            // listed once. For example, the edges a -> b and b -> a give the cycle [a, b].
             let mut cycle = vec![one.before, one.after, other.before, other.after];
             cycle.dedup();
             if cycle.first() == cycle.last() {

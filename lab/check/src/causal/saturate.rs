@@ -25,6 +25,10 @@
 //!   gradual consistency checking does (Zennou, Bouajjani, Enea, Erradi, CAV'19). There a cycle
 //!   refutes the level, but the absence of a cycle proves nothing yet.
 //!
+//! The *past* of an operation is all that comes before it in the order so far. Its vector *clock*
+//! describes that past, by the length of a prefix of each session. A *group* is the writes of one
+//! session to one key.
+//!
 //! One *pass* visits the operations in a topological order, updates their clocks, and applies the
 //! first rule to reads and the second to writes. Of each session it considers only the last earlier
 //! write of the key, since program order covers the rest. That takes `O(n k log n)` for n
@@ -61,7 +65,8 @@ pub struct Saturation<'a> {
     pub order: Vec<Op>,
     /// How many passes the last run took.
     pub passes: u32,
-    /// For each operation, whether its clock has grown since the rules were last applied to it.
+    /// For each operation, whether a new edge has grown its clock since the rules were last applied
+    /// to it. It is true at the start of a run, so that the first pass applies them everywhere.
     has_grown: Vec<bool>,
     /// For each key, the last read of its initial value in each session.
     initial_reads: Vec<Vec<Op>>,
@@ -115,6 +120,7 @@ impl<'a> Saturation<'a> {
         self.has_grown.fill(true);
         self.passes = 0;
         loop {
+            // The edges of the previous pass may have changed the order, or closed a cycle.
             if topological(reads_from, self.readers, &self.extra, view, &mut self.order).is_none() {
                 return Ok(Ending::Cycle(cycle(reads_from, &self.extra, view, &self.order)));
             }
@@ -144,7 +150,8 @@ impl<'a> Saturation<'a> {
             if self.steps.is_multiple_of(STEPS_BETWEEN_LOOKS) {
                 self.check_budget(budget)?;
             }
-            // With the same past as at the last visit, the rules would derive nothing new.
+            // With the same past as at the last visit, the rules would derive nothing new. A past
+            // grows either now, from the operation's predecessors, or earlier in `derive`.
             let grows_now = advance(reads_from, &self.extra, view, &mut self.clocks, op);
             let grew_earlier = std::mem::take(&mut self.has_grown[op as usize]);
             if !grows_now && !grew_earlier {
@@ -203,17 +210,17 @@ impl<'a> Saturation<'a> {
         for group in self.key_writes.groups(reads_from.key(read)) {
             let prefix = self.clocks.seen_before(reads_from, read, group.session as usize);
             if let Some(last) = self.key_writes.last_within(reads_from, group, prefix) {
-                // Any write of the prefix would do; the explanation cites the first. For all three
-                // levels the past of `read` lies within the view, so `first_within` finds that
-                // write, and `last` is only a fallback.
+                // Any write of the prefix refutes the read. The first is cited, because its proof
+                // is the simplest: it reaches the later ones by program order alone. For all three
+                // levels the past of `read` lies within the view, so `last` is never needed.
                 return Some(self.first_within(view, group, prefix).unwrap_or(last));
             }
         }
         None
     }
 
-    /// The first write of a group (the writes of one session to one key), if it is in the view and
-    /// among the first `prefix` operations of its session.
+    /// The first write of a group, if it is in the view and among the first `prefix` operations of
+    /// its session.
     fn first_within(&self, view: View, group: &Group, prefix: u32) -> Option<Op> {
         let first = *self.key_writes.of_group(group).first()?;
         let is_within =
@@ -237,14 +244,16 @@ impl<'a> Saturation<'a> {
                 self.derive(Derived { before: read, after: write, because: read });
             }
         }
-        // Every write overwrites the initial value.
+        // Every write overwrites the initial value. The loop uses indexes, because `derive` borrows
+        // all of `self`.
         for i in 0..self.initial_reads[key as usize].len() {
             let read = self.initial_reads[key as usize][i];
             self.derive(Derived { before: read, after: write, because: read });
         }
     }
 
-    /// Adds an edge, unless the order has it already. Otherwise the passes would never end.
+    /// Adds an edge, unless the order implies it already. `run` ends when a pass adds no edge, so
+    /// an implied edge must not count as new.
     fn derive(&mut self, edge: Derived) {
         let Derived { before, after, .. } = edge;
         // The two ends are equal if, for example, a compare-and-set is both the read of a value and
@@ -263,6 +272,8 @@ fn last_initial_reads(reads_from: &ReadsFrom) -> Vec<Vec<Op>> {
     let mut by_key: Vec<Vec<Op>> = vec![Vec::new(); reads_from.keys()];
     for read in reads_from.ops().filter(|&op| reads_from.source(op) == Source::Initial) {
         let reads = &mut by_key[reads_from.key(read) as usize];
+        // Operations are numbered session by session, so an earlier read of the same session can
+        // only be the last entry.
         match reads.last_mut() {
             Some(last) if reads_from.session_of(*last) == reads_from.session_of(read) => {
                 *last = read;

@@ -21,10 +21,14 @@
 //!   but only through the reads of other processes. Example: q writes x=1; s reads x=1 and writes
 //!   y=1; p reads y=1, and then the initial value of x. It also fails if causality is cyclic.
 //!
-//! So weak causality (CC) holds exactly when all four hold, apart from the second case of monotonic
-//! reads. Pipelined memory (PRAM) implies the first three, and causal memory and causal convergence
-//! imply all four. Only each session's newest write in the past of a read is checked, which takes
-//! `O(n k log n)` for n operations of k sessions.
+//! Weak causality (CC) forbids a read of a value that was overwritten in its causal past. The four
+//! guarantees divide such reads among them, so CC holds if all four do. The converse has one
+//! exception: CC lets a process return to a value if the two writes are concurrent. Pipelined
+//! memory (PRAM) implies the first three, and causal memory and causal convergence imply all four.
+//!
+//! Of each *group*, the writes of one session to one key, only the newest write in the past of a
+//! read is checked. That takes `O(n k log n)` for n operations of k sessions. Operations are
+//! numbered session by session, so within one session the smaller number is the earlier operation.
 
 use crate::causal::analysis::{Analysis, SessionViolations};
 use crate::causal::patterns::{StaleRead, causal_path, cyclic_causality, overwritten};
@@ -36,8 +40,8 @@ use crate::verdict::{Level, Why};
 pub(super) fn violations(analysis: &Analysis) -> SessionViolations {
     let reads_from = analysis.reads_from;
     let mut violations = SessionViolations::default();
-    // A cycle must lead from a read to a later write of the same process, and writes follow reads
-    // is the only guarantee about that order.
+    // To leave a process again, a causal cycle must lead from a read to a later write of that
+    // process. Only *writes follow reads* is about that order.
     if let Err(placed) = &analysis.causal {
         violations.insert(Level::WritesFollowReads, cyclic_causality(reads_from, placed));
     }
@@ -71,7 +75,8 @@ fn keep_first(
     }
 }
 
-/// A read by which the process saw more of another session than before.
+/// A read by which the process saw more of another session than before. For example, a read of that
+/// session's third operation reveals the first two as well, and so has a `prefix` of 3.
 #[derive(Clone, Copy)]
 struct Sighting {
     read: Op,
@@ -96,7 +101,7 @@ struct Process<'a> {
     last_read_of_write: Vec<Op>,
     /// For each key, its last read.
     last_read_of_key: Vec<Op>,
-    /// For each group (the writes of one session to one key), the read that saw its newest write.
+    /// For each group, the read that returned the newest of those writes that the process has read.
     newest_read_of_group: Vec<Op>,
 }
 
@@ -200,6 +205,8 @@ impl<'a> Process<'a> {
         if writer != self.session {
             return None;
         }
+        // `learn_from` has recorded the source, and a sighting always reads a write. So neither `?`
+        // below returns.
         let sighting = self.first_sighting(source)?;
         // If the process learned of the source only after its own write, the source may be the
         // newer of the two.
@@ -207,6 +214,8 @@ impl<'a> Process<'a> {
             return None;
         }
         let sighted = reads_from.source_write(sighting)?;
+        // The proof is the chain source -> sighted -> sighting -> write. The first step is needed
+        // only if the process learned of the source by reading a later write of the same session.
         let mut steps = Vec::new();
         if sighted != source {
             steps.push(Step { before: source, after: sighted, why: Why::Session });
@@ -227,6 +236,7 @@ impl Process<'_> {
         let reads_from = self.reads_from;
         let key_writes = &self.analysis.key_writes;
         let groups = key_writes.groups(reads_from.key(read));
+        // Nothing can be missed if the process never writes the key, or only after this read.
         let own =
             groups.binary_search_by_key(&(self.session as u32), |group| group.session).ok()?;
         let own_write =
@@ -234,7 +244,7 @@ impl Process<'_> {
         let mut steps = self.proof_of_newer(read, own_write)?;
         steps.push(Step { before: own_write, after: read, why: Why::Session });
         let name = "the process does not see its own write";
-        Some(self.close_cycle(name, steps, read, own_write))
+        Some(close_cycle(name, steps, read, own_write))
     }
 
     /// Monotonic writes: the process has seen a write of another process, but misses an earlier
@@ -248,6 +258,7 @@ impl Process<'_> {
             if writer == self.session {
                 continue;
             }
+            // The candidate is the writer's last write of the key that the process knows of.
             let prefix = self.known_prefix(writer, read);
             let Some(skipped) = key_writes.last_within(reads_from, group, prefix) else { continue };
             // If the process has read this write before, missing it violates monotonic reads
@@ -256,6 +267,7 @@ impl Process<'_> {
             if was_read || reads_from.source_write(read) == Some(skipped) {
                 continue;
             }
+            // The read may ignore a write that is not known to be newer than its source.
             let Some(mut steps) = self.proof_of_newer(read, skipped) else { continue };
             // `skipped` lies in the known prefix of its session, so it has a sighting.
             let Some(sighting) = self.first_sighting(skipped) else { continue };
@@ -264,7 +276,7 @@ impl Process<'_> {
             steps.push(Step { before: sighted, after: sighting, why: Why::ReadsFrom });
             steps.push(Step { before: sighting, after: read, why: Why::Session });
             let name = "the process sees a later write of another process, but not the earlier one";
-            return Some(self.close_cycle(name, steps, read, skipped));
+            return Some(close_cycle(name, steps, read, skipped));
         }
         None
     }
@@ -283,7 +295,7 @@ impl Process<'_> {
             steps.push(Step { before: newest, after: earlier, why: Why::ReadsFrom });
             steps.push(Step { before: earlier, after: read, why: Why::Session });
             let name = "the process sees an older value after a newer one";
-            return Some(self.close_cycle(name, steps, read, newest));
+            return Some(close_cycle(name, steps, read, newest));
         }
         None
     }
@@ -294,7 +306,8 @@ impl Process<'_> {
         let reads_from = self.reads_from;
         // A return to the initial value is found by `reads_older_value`.
         let source = reads_from.source_write(read)?;
-        let first = self.if_own(self.last_read_of_write[source as usize])?;
+        // A value that the process reads for the first time is no return.
+        let earlier = self.if_own(self.last_read_of_write[source as usize])?;
         let between = self.if_own(self.last_read_of_key[reads_from.key(read) as usize])?;
         // If the previous read of the key returned the same value, this read only repeats it. A
         // return to that value would have been found at an earlier read.
@@ -302,11 +315,12 @@ impl Process<'_> {
             return None;
         }
         let steps = vec![
-            Step { before: first, after: between, why: Why::Session },
+            Step { before: earlier, after: between, why: Why::Session },
             Step { before: between, after: read, why: Why::Session },
         ];
         let name = "the process reads a value again after it had read another in between";
         let mut pattern = BadPattern::of(name, steps);
+        // The steps name only the three reads, so add the write to which the process returned.
         pattern.add(&[source]);
         Some(pattern)
     }
@@ -333,25 +347,15 @@ impl Process<'_> {
             };
             steps.extend(causal_path(reads_from, clocks, newer, read));
             let name = "a write is seen, but not the one that its writer had read before";
-            return Some(self.close_cycle(name, steps, read, newer));
+            return Some(close_cycle(name, steps, read, newer));
         }
         None
     }
+}
 
-    /// Completes a pattern whose `steps` lead from the source through `newer` to `read`. The read
-    /// must also come before `newer`, because it did not see that write.
-    fn close_cycle(
-        &self,
-        name: &'static str,
-        mut steps: Vec<Step>,
-        read: Op,
-        newer: Op,
-    ) -> BadPattern {
-        steps.push(Step { before: read, after: newer, why: Why::Overwrites });
-        let mut pattern = BadPattern::of(name, steps);
-        if let Some(source) = self.reads_from.source_write(read) {
-            pattern.add(&[source]);
-        }
-        pattern
-    }
+/// Completes a pattern whose `steps` lead from the source through `newer` to `read`. The read must
+/// also come before `newer`, because it did not see that write.
+fn close_cycle(name: &'static str, mut steps: Vec<Step>, read: Op, newer: Op) -> BadPattern {
+    steps.push(Step { before: read, after: newer, why: Why::Overwrites });
+    BadPattern::of(name, steps)
 }
