@@ -49,7 +49,7 @@ pub(super) fn identify(path: &Path, flags: &[String]) -> Result<Program> {
         program = program.with_flags(["--strict-reconfig-check=false"]);
     }
     // The members of the protocol PBFT sign their messages, so keys must be created for them.
-    program.needs_keys = chosen_protocol(flags) == Some("pbft");
+    program.needs_keys = chosen_protocol(flags).as_deref() == Some("pbft");
     // The user's flags come last, so that they override the one for etcd above.
     Ok(program.with_flags(flags))
 }
@@ -57,17 +57,20 @@ pub(super) fn identify(path: &Path, flags: &[String]) -> Result<Program> {
 /// Whether the protocol that these flags choose has *learners*, which are members without a vote.
 /// Read replicas are learners, so they need such a protocol. The default protocol has learners.
 pub(super) fn has_learners(flags: &[String]) -> bool {
-    matches!(chosen_protocol(flags), None | Some("raft" | "multipaxos" | "primary-backup"))
+    let protocol = chosen_protocol(flags);
+    matches!(protocol.as_deref(), None | Some("raft" | "multipaxos" | "primarybackup"))
 }
 
 /// The value in `--protocol=NAME` or `--protocol NAME`; `None` for the default protocol. If the
-/// flag is repeated, the last one counts, as it does for the members.
-fn chosen_protocol(flags: &[String]) -> Option<&str> {
+/// flag is repeated, the last one counts, as it does for the members. They also ignore letter case
+/// and separators, so the result has neither: `Multi-Paxos` becomes `multipaxos`.
+fn chosen_protocol(flags: &[String]) -> Option<String> {
     let index = flags.iter().rposition(|flag| flag_name(flag) == Some("protocol"))?;
-    match flags[index].split_once('=') {
-        Some((_, value)) => Some(value),
-        None => flags.get(index + 1).map(String::as_str),
-    }
+    let name = match flags[index].split_once('=') {
+        Some((_, value)) => value,
+        None => flags.get(index + 1)?.as_str(),
+    };
+    Some(name.to_lowercase().replace(['-', '_', ' '], ""))
 }
 
 /// The name in `--name`, `-name` or `--name=value`; `None` if the word is no flag.
@@ -86,9 +89,11 @@ mod tests {
             ("--protocol pbft --snapshot-count=10", Some("pbft"), false),
             ("--protocol pbft --protocol=raft", Some("raft"), true),
             ("--protocol=raft -protocol pbft", Some("pbft"), false),
+            ("--protocol PBFT", Some("pbft"), false),
+            ("--protocol primary-backup", Some("primarybackup"), true),
         ] {
             let flags: Vec<String> = line.split(' ').map(str::to_owned).collect();
-            assert_eq!(chosen_protocol(&flags), protocol, "{line}");
+            assert_eq!(chosen_protocol(&flags).as_deref(), protocol, "{line}");
             assert_eq!(has_learners(&flags), learners, "{line}");
         }
     }
