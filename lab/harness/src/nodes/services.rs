@@ -17,7 +17,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::rc::Rc;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use synod_core::Rng;
 
 use super::address::{Address, SERVICES};
@@ -365,6 +365,8 @@ impl Services {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
 
     fn call(services: &mut Services, service: &str, caller: usize, body: &str) -> Value {
