@@ -22,13 +22,14 @@ pub const NEVER: Time = Time::MAX;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(pub u32);
 
-/// An interned value. Index into [`History::values`](crate::history::History::values);
-/// [`Value::NIL`] is always there. Two values are equal exactly when their numbers are.
+/// An interned value. Index into [`History::values`](crate::history::History::values). Two values
+/// are equal exactly when their numbers are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Value(pub u32);
 
 impl Value {
-    /// The absent value: `nil`, `null`, a key that is not there.
+    /// The absent value: `nil`, `null`, a key that is not there. Its number is 0, because every
+    /// history interns nil before any other value.
     pub const NIL: Value = Value(0);
 }
 
@@ -68,8 +69,8 @@ impl fmt::Display for Datum {
     }
 }
 
-/// A table that gives equal data equal numbers, densely from zero in order of first appearance.
-/// Cheap to clone.
+/// A table that gives each distinct datum a number, its *ID*. The IDs are 0, 1, 2 and so on, in
+/// order of first appearance. Cloning is cheap, because the clones share their data.
 #[derive(Clone, Default)]
 pub struct Table {
     inner: Arc<Inner>,
@@ -79,11 +80,13 @@ pub struct Table {
 struct Inner {
     /// Each datum, at the index of its ID.
     data: Vec<Datum>,
-    /// The IDs of all data, hashed by the datum.
+    /// The IDs of all data, each stored under the hash of its datum. A map from datum to ID would
+    /// need a second copy of every text.
     index: HashTable<u32>,
     /// A shortcut that saves hashing for small integers, as most values of large histories are.
-    /// Slot `n` holds the ID of `Datum::Int(n)` plus one. A slot with 0 says nothing: the integer
-    /// may have been too large for the shortcut when it was interned.
+    /// Slot `n` holds the ID of `Datum::Int(n)` plus one, so that 0 can mark an empty slot. After
+    /// an empty slot, `index` must still be searched: the integer may have been too large for the
+    /// shortcut when it was interned.
     small_integers: Vec<u32>,
     hasher: foldhash::fast::FixedState,
 }
@@ -101,7 +104,8 @@ impl Table {
             .expect("fewer than 2^32 distinct data: inputs are bounded below that");
         let hash = inner.hasher.hash_one(&datum);
         // The shortcut grows only in proportion to the table, or one large integer would allocate
-        // gigabytes. The two constants trade its memory against how sparse the integers may be.
+        // gigabytes. With 4 slots for each datum, it also covers integers with gaps between them,
+        // and the 64 lets an empty table cover 0 to 255. Neither constant affects the IDs.
         let slots_allowed = 4 * (inner.data.len() + 64);
         if let Some(slot) = integer_slot(&datum)
             && slot < slots_allowed

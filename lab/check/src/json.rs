@@ -4,11 +4,13 @@
 //! `algorithm` and `time_ms`; `levels` contains the details. Operations are identified by `id` and
 //! `line` of the input.
 //!
-//! The structs in this file are the schema. Scripts depend on the names and the order of their
-//! fields, so what an [`Assessment`] adds to a report comes last, also in `levels`.
-//!
 //! A *report* has the verdicts on the consistency levels. An *assessment* adds the verdicts on the
-//! *guarantees* of a workload, such as a bank's constant total.
+//! *guarantees* of a workload, such as a bank's constant total. A *finding* is one such verdict,
+//! with its algorithm and its duration.
+//!
+//! The structs in this file are the schema. Scripts depend on the names and the order of their
+//! fields. So the fields that an [`Assessment`] adds follow those of the report, and its entries in
+//! `levels` follow the report's entries.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -64,18 +66,24 @@ struct ReportObject<'a> {
     processes: usize,
     linearizable: Truth,
     sequential: Truth,
+    /// Causal convergence.
     ccv: Truth,
+    /// Causal memory.
     cm: Truth,
+    /// Weak causal consistency.
     cc: Truth,
+    /// Pipelined memory.
     pram: Truth,
     read_your_writes: Truth,
     monotonic_reads: Truth,
     monotonic_writes: Truth,
     writes_follow_reads: Truth,
     eventual: Truth,
+    /// The isolation levels, if the operations are transactions.
     #[serde(flatten)]
     transactions: Option<TransactionLevels>,
-    /// The first level that holds, or "none".
+    /// The first level that holds in the order from strong to weak, or "none". Another level may
+    /// hold that this one does not imply, so there is also `strongest_all`.
     strongest: &'static str,
     /// Every level that holds and is not implied by another that holds.
     strongest_all: Vec<&'static str>,
@@ -83,7 +91,9 @@ struct ReportObject<'a> {
     algorithm: &'a str,
     time_ms: f64,
     levels: Vec<LevelObject<'a>>,
+    /// The verdicts on single keys, worst first; empty unless several keys were judged separately.
     keys: Vec<KeyObject>,
+    /// The verdicts on etcd's watches and leases. Only a history that has those gets the field.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     watch: Vec<WatchObject<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -100,7 +110,8 @@ struct ReportObject<'a> {
 struct AssessmentObject<'a> {
     #[serde(flatten)]
     report: ReportObject<'a>,
-    /// The isolation levels, if operations on registers were also judged as transactions.
+    /// The isolation levels, if each read or write of a register was also judged as a transaction
+    /// of a single access. `report.transactions` is then `None`, so no field appears twice.
     #[serde(flatten)]
     single_access: Option<TransactionLevels>,
     /// Each guarantee that applies, by its name.
@@ -114,6 +125,7 @@ struct AssessmentObject<'a> {
 /// The verdicts on transactions, under the names that are usual for isolation levels.
 #[derive(Serialize)]
 struct TransactionLevels {
+    /// Linearizability under its name for transactions.
     strict_serializable: Truth,
     serializable: Truth,
     snapshot_isolation: Truth,
@@ -150,15 +162,19 @@ struct EvidenceObject<'a> {
     anomaly: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<String>,
+    /// The first `EVIDENCE_LISTED_MAX` operations of the evidence.
     operations: Vec<OperationObject>,
     /// The number of operations in the evidence, including those that are not listed.
     count: usize,
+    /// Unlike `operations`, it is listed in full, so it may name operations that are not listed
+    /// there. It is empty if the violation is not about an order.
     cycle: Vec<EdgeObject>,
 }
 
 #[derive(Serialize)]
 struct OperationObject {
     id: u64,
+    /// The line of the input that invoked the operation, from 1; 0 if the input has no lines.
     line: u32,
     process: String,
 }
@@ -196,8 +212,9 @@ struct WatchObject<'a> {
     reason: Option<&'a str>,
 }
 
-/// How many reads returned a current value, and how many an overwritten one. `oldest` is the
-/// largest age of a stale value, and `histogram` has pairs of an upper bound on ages and a count.
+/// How many reads returned a current value, and how many an overwritten one. The *age* of a stale
+/// read is the time since its value was overwritten, in the history's ticks. `oldest` is the
+/// largest age, and `histogram` has pairs of an upper bound on ages and a count.
 #[derive(Serialize)]
 struct StalenessObject<'a> {
     fresh: u64,
@@ -206,6 +223,7 @@ struct StalenessObject<'a> {
     histogram: &'a [(i64, u64)],
 }
 
+/// An oddity of the input. `line` and `message` describe the first of its `count` occurrences.
 #[derive(Serialize)]
 struct WarningObject<'a> {
     kind: &'static str,
@@ -224,9 +242,12 @@ pub fn assessment_line(assessment: &Assessment<'_>) -> String {
     let Assessment { recording, report, isolation, guarantees } = assessment;
     let history = &recording.history;
     let mut report = report_object(history, report);
-    // The recording knows workloads that the history does not show, such as a log.
+    // Some workloads are stored in the history as another kind of object: a Kafka-style log, for
+    // example, as transactions on lists. Only the recording, which is the history together with
+    // what else the input said, knows the real kind.
     report.read_as = recording.read_as();
-    // A log is stored as transactions, but isolation levels do not apply to it.
+    // Such a log has no model, and isolation levels do not apply to it, although `report_object`
+    // took it for transactions.
     if !recording.has_model() {
         report.transactions = None;
     }
@@ -238,8 +259,10 @@ pub fn assessment_line(assessment: &Assessment<'_>) -> String {
         report.levels.push(guarantee_object(history, finding));
         guarantee_verdicts.insert(finding.guarantee.name(), Truth::of(&finding.verdict));
     }
-    // Unlike `Truth::of_level`, this looks at the findings of both the report and the assessment.
-    // It also gives "unknown" if the history shows too little to confirm a level.
+    // The findings on single accesses are in two lists: linearizability is in the report, and the
+    // isolation levels are in `isolation`. `Truth::of_level` searches only one list, while
+    // `Assessment::decided` searches both. It also leaves a level unknown if the history shows too
+    // little to confirm it, for example because no read succeeded.
     let holds = |level| Truth::new(assessment.decided(Requirement::Level(level)));
     to_line(&AssessmentObject {
         report,

@@ -11,8 +11,12 @@
 //! 3. Sequential consistency, which may need exponential time.
 //! 4. Eventual consistency, which only linearizability implies.
 //!
-//! Transactions have a ladder of their own, [`Level::TRANSACTIONS`], which is checked from strong
-//! to weak. This module only orders the checks; their algorithms are in the modules that it calls.
+//! These are the levels of single operations, `Level::ALL`. Transactions have a ladder of their
+//! own, [`Level::TRANSACTIONS`], which is checked from strong to weak.
+//!
+//! This module only orders the checks; their algorithms are in the modules that it calls. A
+//! *finding* is the verdict on one level, with its algorithm and its duration. Verdicts name
+//! operations by their *position*: their index in the history.
 
 use std::time::Duration;
 
@@ -102,7 +106,9 @@ fn unchecked(level: Level, verdict: Verdict) -> Finding {
     Finding { level, verdict, algorithm: "none".into(), elapsed: Duration::ZERO }
 }
 
-/// The report on a workload that is only judged for linearizability. Its other levels are unknown.
+/// The report on a workload that is only judged for linearizability, such as a Kafka-style log or
+/// an echo service. Its other levels are unknown. `model` is the workload's name for the report,
+/// because `history.model` only says how the operations are stored.
 pub(crate) fn of_one_verdict(
     history: &History,
     model: &'static str,
@@ -119,8 +125,10 @@ pub(crate) fn of_one_verdict(
 fn of_transactions(history: &History, budget: &Budget<'_>) -> Report {
     let begin = budget.watcher.now();
     let mut ladder = Ladder::new(&Level::TRANSACTIONS, budget);
-    // One judge serves all levels, because the few transactions that violate one level may violate
-    // the next as well. A bank's transfers contain no reads, so banks have another checker.
+    // A `Judge` derives the dependencies between transactions from what they read. A bank's
+    // transfers contain no reads, so banks have another checker. One judge serves all levels,
+    // because it remembers the few transactions that violated a level, and tries those first on the
+    // next level.
     let is_bank = history.model == ModelKind::Bank;
     let mut judge = if is_bank { None } else { Some(Judge::new(history, budget)) };
     for level in Level::TRANSACTIONS {
@@ -133,7 +141,8 @@ fn of_transactions(history: &History, budget: &Budget<'_>) -> Report {
             && let Some(serializable) = ladder.finding(Level::Serializable)
         {
             // Repeatable read differs from serializability only for reads by a predicate, such as a
-            // `WHERE` clause. These transactions name their keys, so the two agree.
+            // `WHERE` clause. These transactions name their keys, so the two agree. Serializability
+            // is earlier in the list, so its finding exists by now.
             (serializable.verdict.clone(), "as serializable".into())
         } else if let Some(judge) = &mut judge {
             let by_dependencies = judge.level(level);
@@ -201,6 +210,7 @@ fn search_may_decide(history: &History, verdict: &Verdict) -> bool {
 /// A warning if a balance was negative. No level forbids that, so it would otherwise go unnoticed.
 fn overdraft_warning(history: &History) -> Option<Warning> {
     let overdraft = balances::negative_balance(history)?;
+    // The evidence has one operation: the first read that shows a negative balance.
     let line = history.operations[overdraft.operations[0] as usize].line;
     let message =
         format!("{}; the levels allow overdrafts, --require bank does not", overdraft.reason);
@@ -294,6 +304,8 @@ impl<'a, 'b> Ladder<'a, 'b> {
         // One pass judges all these levels, so each verdict that it adds reports the whole time.
         let begin = self.budget.watcher.now();
         for (level, mut verdict, algorithm) in causal::check(judged, self.budget) {
+            // The level may be implied already, by linearizability or by an earlier verdict of this
+            // loop. Recording it again would give it two findings.
             if self.decided(level).is_some() {
                 continue;
             }
@@ -304,13 +316,14 @@ impl<'a, 'b> Ladder<'a, 'b> {
         }
     }
 
-    /// Judges sequential consistency, and names the algorithm. A history that was converted to
-    /// `registers` is ordered by etcd's revisions if its replies have them, and is otherwise judged
-    /// by that conversion.
+    /// Judges sequential consistency, and names the algorithm. `registers` is as for
+    /// `judge_causal`.
     fn sequential(&self, history: &History, registers: Option<&Registers>) -> (Verdict, String) {
         let Some(registers) = registers else { return sequential::check(history, self.budget) };
         let all = all_positions(history);
-        // This gives `None` for versioned registers too, because their calls are not those of etcd.
+        // etcd's revisions give the order of all writes, so prefer them to a search over the
+        // conversion. The check returns `None` if the replies lack revisions, and also for
+        // versioned registers, whose calls are not those of etcd.
         if let Some(verdict) = revisions::check(history, &all, Binds::Session, self.budget) {
             return (verdict, "revision-order".into());
         }
@@ -384,9 +397,10 @@ fn key_reports(
             let now = budget.watcher.now();
             ladder.record(Level::Linearizable, verdict, algorithm.to_string(), now);
         }
-        // Sequential consistency is decided already if the key is linearizable, and then so are all
-        // weaker levels.
-        if positions.len() <= operations_left && ladder.decided(Level::Sequential).is_none() {
+        // If the key is linearizable, all weaker levels are implied already, so the key needs no
+        // further check and uses none of `operations_left`.
+        let has_undecided_levels = ladder.decided(Level::Sequential).is_none();
+        if has_undecided_levels && positions.len() <= operations_left {
             operations_left -= positions.len();
             judge_one_key(&mut ladder, history, positions);
         }
@@ -403,8 +417,9 @@ fn separate_keys(
     key_verdicts: Vec<PartVerdict>,
 ) -> Vec<(Key, Option<PartVerdict>)> {
     let mut keys = Vec::new();
-    // Without a shared clock there are no verdicts on linearizability, but the weaker levels can
-    // still be judged.
+    // Without a shared clock `key_verdicts` is empty, because linearizability needs real time. The
+    // weaker levels can still be judged key by key if the model is local, which means that each
+    // operation touches only one key.
     if history.clock == Clock::PerProcess && linearizable::is_local(history.model) {
         for (key, positions) in history.by_key().iter().enumerate() {
             if !positions.is_empty() {
@@ -413,6 +428,7 @@ fn separate_keys(
         }
     }
     for verdict in key_verdicts {
+        // A verdict without a key is on the whole history, whose operations span keys.
         if let Some(key) = verdict.key {
             keys.push((key, Some(verdict)));
         }
@@ -425,10 +441,12 @@ fn judge_one_key(ladder: &mut Ladder<'_, '_>, history: &History, positions: &[u3
     let was_linearizability_decided = ladder.decided(Level::Linearizable).is_some();
     ladder.judge_causal_and_sequential(&history.restricted(positions));
     for finding in &mut ladder.findings {
-        // The new verdicts name positions in the restricted history. That includes a verdict on
-        // linearizability that was unknown, and is now implied by one of them.
-        let is_earlier = finding.level == Level::Linearizable && was_linearizability_decided;
-        if !is_earlier {
+        // The new verdicts name positions in the restricted history, which has only this key's
+        // operations. If linearizability was decided before, its verdict names positions in the
+        // whole history already. If it was not, it may now have a copy of a new verdict's evidence.
+        let names_whole_history =
+            finding.level == Level::Linearizable && was_linearizability_decided;
+        if !names_whole_history {
             translate(&mut finding.verdict, positions);
         }
     }

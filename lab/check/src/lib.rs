@@ -1,23 +1,25 @@
-//! `synod-check` finds the strongest consistency level of a history, and explains why the next one
-//! fails.
+//! `synod-check` finds the strongest consistency level of a history, and explains why the next
+//! stronger level is violated.
 //!
 //! A *history* records what the clients of a store asked, what they were answered, and when. A
 //! *level*, such as linearizability, says which histories a store may produce. The *verdict* on a
 //! level is one of three: it holds; it is violated, with the few operations that show it; or it is
-//! unknown, with the reason. The checker never guesses.
+//! unknown, with the reason. The checker never guesses. A *model* gives the legal replies of a kind
+//! of object, such as a register or a queue.
 //!
-//! # The way of a history through the crate
+//! # How a history passes through the crate
 //!
 //! To learn the crate, read [`history`], [`verdict`] and [`ladder`] first, in this order.
 //!
-//! 1. **Input.** [`formats`] parses the files of Jepsen and other tools, and [`builder`] turns
-//!    their events, or yours, into a [`history`]. The requests of etcd have their types in
-//!    [`etcd`]. [`reading`] says in words how the input was interpreted.
+//! 1. **Input.** [`formats`] parses the files of Jepsen and other tools that test stores.
+//!    [`builder`] turns their events, or yours, into a [`history`]. The requests of etcd have their
+//!    types in [`etcd`]. [`reading`] says in words how the input was interpreted.
 //! 2. **Choice of checks.** There are four entry points. Each takes a [`budget`] of steps, memory
-//!    and time.
+//!    and time, because some checks are searches that may take exponential time.
 //!    - [`ladder::check`] judges every level, from strong to weak.
 //!    - [`assessment`] adds the [`guarantees`] of a workload, such as a bank's constant total.
-//!    - [`ruling`] judges a single level or guarantee. [`bracket`] maps Elle's names to those.
+//!    - [`ruling`] judges a single level or guarantee. Elle, Jepsen's checker of transactions, has
+//!      further levels; [`bracket`] derives their verdicts from those of the levels here.
 //!    - [`custom`] judges linearizability against a model that you write.
 //! 3. **Checks.** Each module in the table below describes its algorithms and their sources.
 //! 4. **Output.** The results are the types of [`verdict`]. [`explain`] puts them into words,
@@ -32,11 +34,13 @@
 //! | [`transactions`] | isolation levels | the dependencies between transactions |
 //! | [`watch`] | etcd's guarantees for watches and leases | recorded watch streams |
 //!
-//! The levels below linearizability are defined for plain registers, so [`registers`] converts
-//! histories of etcd and of versioned registers first.
+//! The levels below linearizability are defined for plain registers, which hold one value each. So
+//! [`registers`] first converts a history of etcd, or of registers whose replies contain versions,
+//! to one plain register for each key.
 //!
 //! The checker of a level keeps no state between histories, never panics, and names its algorithm.
 //! A search consults its budget every [`STEPS_BETWEEN_LOOKS`](budget::STEPS_BETWEEN_LOOKS) steps.
+//! If the budget is used up, the search stops, and its verdict is unknown.
 //!
 //! # How the checks are tested
 //!

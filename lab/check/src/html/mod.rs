@@ -41,8 +41,8 @@ pub const OPERATIONS_SHOWN_MAX: usize = 250_000;
 /// assert!(!page.contains("http"), "nothing is loaded from anywhere");
 /// ```
 pub fn page(history: &History, report: &Report) -> String {
-    // The first of these centres the window, so a long history is shown around the violation of the
-    // strongest level.
+    // The window is centred on the first cited operation. The evidence of the strongest level comes
+    // first, so a long history is shown around the violation of that level.
     let cited: Vec<u32> =
         evidences(report).flat_map(|evidence| evidence.operations.iter().copied()).collect();
     let shown = ShownOperations::new(history.operations.len(), &cited);
@@ -62,6 +62,8 @@ pub fn page(history: &History, report: &Report) -> String {
         .iter()
         .map(|warning| format!("{} ({} times)", warning.message, warning.count))
         .collect();
+    // `Page` has the fields that this page shares with the page of a custom model. These are the
+    // rest.
     let data = json!({
         "format": report.format,
         // Without a shared clock, the script draws the operations in the order of the file.
@@ -103,7 +105,8 @@ fn staleness_json(staleness: &Staleness) -> Json {
     })
 }
 
-/// A finding as the script reads it. It names operations by their index among the bars.
+/// A finding as the script reads it. It names operations by their *place*: their index among the
+/// bars, which differs from their position in the history if only a window is shown.
 fn finding_json(history: &History, shown: &ShownOperations, finding: &Finding) -> Json {
     let mut out = json!({
         "level": finding.level.name(),
@@ -114,6 +117,8 @@ fn finding_json(history: &History, shown: &ShownOperations, finding: &Finding) -
     match &finding.verdict {
         Verdict::Holds(witness) => {
             out["verdict"] = json!("holds");
+            // The view of the order is left out if the checker kept no order, or if some of the
+            // ordered operations are outside the window.
             if let Some(order) = shown.order(&witness.order) {
                 out["order"] = json!(order);
             }
@@ -123,8 +128,10 @@ fn finding_json(history: &History, shown: &ShownOperations, finding: &Finding) -
             out["headline"] = json!(exhausted.progress);
         }
         Verdict::Violated(evidence) => {
-            // The evidence of a search may be a long stretch of the history. Draw a smaller part of
-            // it if that also shows the violation.
+            // The search for a linearization cites only the operations at which it got stuck, and
+            // those need not contradict one another. Prefer a few operations that show the
+            // violation by themselves. If none are found, or the evidence is good enough already,
+            // `narrowed` is `None`.
             let narrowed = explain::piece::narrowed(history, finding.level, evidence);
             let evidence = narrowed.as_ref().unwrap_or(evidence);
             out["verdict"] = json!("violated");
@@ -185,7 +192,8 @@ fn bar(history: &History, operation: &Operation) -> Bar {
             Call::Cas { .. } => BarKind::CompareAndSet,
             _ => BarKind::Other,
         },
-        // A compare-and-set whose comparison was false changed nothing, and is drawn as failed.
+        // `Flag(false)` is the reply to a conditional call that changed nothing, such as a
+        // compare-and-set whose comparison was false. Such a call is drawn as failed too.
         failed: matches!(operation.outcome, Outcome::Ok(Reply::Flag(false)) | Outcome::Failed),
         label: label(history, operation),
         // Only the page of a custom model shows the state after each operation.
@@ -201,6 +209,7 @@ fn arrow_label(why: Why) -> &'static str {
         Why::RealTime => "real time",
         Why::Session => "session",
         Why::ReadsFrom => "reads from",
+        // The arrow leads from a read to a write that the read did not see.
         Why::Overwrites => "not seen",
         Why::WriteOrder => "write order",
         Why::Revision => "revision",

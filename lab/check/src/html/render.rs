@@ -15,8 +15,8 @@ use serde_json::{Value as Json, json};
 use super::OPERATIONS_SHOWN_MAX;
 use crate::history::{NEVER, Time};
 
-/// The bits that the column `kind` has in addition to the `BarKind`, which takes the lowest two.
-/// `page.js` tests them.
+// A number in the column `kind` has the `BarKind` in its lowest two bits, and these two flags above
+// them. `page.js` tests the same bits.
 const FAILED_BIT: u8 = 4;
 const UNKNOWN_BIT: u8 = 8;
 
@@ -42,7 +42,9 @@ pub(crate) struct Bar {
     pub(crate) process: u32,
     pub(crate) key: u32,
     pub(crate) kind: BarKind,
+    /// Whether the operation is known to have had no effect: it failed, or its condition was false.
     pub(crate) failed: bool,
+    /// The text in the bar, such as "x:=1".
     pub(crate) label: String,
     /// The model's state after this operation, in the order that was found. Only a custom model
     /// describes its states.
@@ -50,6 +52,7 @@ pub(crate) struct Bar {
     pub(crate) invoked: Time,
     /// The time of the reply; [`NEVER`] if the outcome is unknown.
     pub(crate) completed: Time,
+    /// The number by which messages name the operation. It need not be its position or its place.
     pub(crate) id: u64,
 }
 
@@ -66,6 +69,7 @@ pub(crate) enum BarKind {
 pub(crate) struct ShownOperations {
     /// The position of the operation at each place, ascending.
     positions: Vec<u32>,
+    /// The inverse of `positions`: the place of each position that is on the page.
     place_of: HashMap<u32, u32, foldhash::fast::FixedState>,
 }
 
@@ -79,6 +83,8 @@ impl ShownOperations {
         // Near either end of the history the window is shifted, so that it keeps its length.
         let start = centre.saturating_sub(window_length / 2).min(total - window_length);
         let window = start as u32..(start + window_length) as u32;
+        // A cited operation may lie outside the window, inside it, or be cited twice. Each must get
+        // one bar, in the order of the history.
         let mut positions: Vec<u32> = window.chain(cited.iter().copied()).collect();
         positions.sort_unstable();
         positions.dedup();
@@ -91,6 +97,7 @@ impl ShownOperations {
         self.positions.iter().copied()
     }
 
+    /// Whether the operation at this position is on the page.
     pub(crate) fn has(&self, position: u32) -> bool {
         self.place_of.contains_key(&position)
     }
@@ -128,6 +135,7 @@ fn fill_template(title: &str, data: &str) -> String {
     let length = template.len() + style.len() + script.len() + title.len() + data.len();
     let mut html = String::with_capacity(length);
     let mut parts = template.split("{{");
+    // The first part precedes all placeholders. Each later part has the form `name}}rest`.
     html.extend(parts.next());
     for part in parts {
         // The template is compiled in, and has only these four placeholders, all of them closed. So
@@ -148,8 +156,8 @@ fn fill_template(title: &str, data: &str) -> String {
 /// The fields of the script's data that come from `page`, with a column for each field of the bars.
 fn script_fields(page: &Page<'_>) -> [(&'static str, Json); 16] {
     // JavaScript's numbers are exact only up to 2^53, which a time in nanoseconds may exceed. So
-    // the bars have times relative to the first invocation, and the time of that invocation is
-    // passed as text.
+    // the bars have times relative to `origin`, the first invocation, and `origin` itself is stored
+    // as text. A page without bars has no times, so any origin will do.
     let origin = page.bars.iter().map(|bar| bar.invoked).min().unwrap_or(0);
     let column = |cell: &dyn Fn(&Bar) -> Json| page.bars.iter().map(cell).collect::<Json>();
     let mut texts = Texts::default();
@@ -163,6 +171,8 @@ fn script_fields(page: &Page<'_>) -> [(&'static str, Json); 16] {
         ("processes", json!(page.processes)),
         ("keys", json!(page.keys)),
         ("texts", json!(texts.texts)),
+        // The fields from `text` to `id` are the columns. `text` and `state` hold indexes into
+        // `texts`.
         ("text", json!(labels)),
         ("state", json!(states)),
         ("process", column(&|bar| json!(bar.process))),

@@ -4,6 +4,10 @@
 //! the *model*, the sequential specification of the object, and knows only its own list of
 //! *entries*: the operations that took effect, or may have. This file builds that list, and
 //! translates the result into a verdict that names positions in the history.
+//!
+//! The search goes through the completions of the entries in order of time. It *passes* a
+//! completion once it has an order that contains that entry. If no order gets past some completion,
+//! the search is *stuck* at that entry, and the history is not linearizable.
 
 use std::collections::BTreeSet;
 
@@ -60,7 +64,8 @@ fn search_store(history: &History, part: &[u32], budget: &Budget<'_>) -> Verdict
     let names = Names::new(history);
     let model = StoreModel { names: &names, origin: Origin::Fresh };
     let verdict = run(history, part, &model, budget);
-    if verdict.decided() != Some(false) {
+    let is_violated = verdict.decided() == Some(false);
+    if !is_violated {
         return verdict;
     }
     // A lease may have expired and deleted its keys, which no operation records. Each lease can
@@ -80,7 +85,11 @@ struct UnrecordedCall {
 }
 
 /// The expiries that may have deleted keys, in the order of `part`. An expiry has the same effect
-/// as a revocation. A lease can expire once, and once more after each grant of its ID.
+/// as a revocation.
+///
+/// The search uses each call at most once, but an ID can be granted again after it has expired. So
+/// a lease gets one expiry after each grant of its ID. It gets another after the first operation
+/// that attaches a key to it, because the history may lack the first grant.
 fn possible_expiries(history: &History, part: &[u32]) -> Vec<UnrecordedCall> {
     let mut attached = BTreeSet::new();
     let mut expiries = Vec::new();
@@ -90,7 +99,8 @@ fn possible_expiries(history: &History, part: &[u32]) -> Vec<UnrecordedCall> {
             continue;
         }
         for id in attached_leases(operation) {
-            if attached.insert(id) {
+            let is_first_attachment = attached.insert(id);
+            if is_first_attachment {
                 expiries.push((position, id));
             }
         }
@@ -130,7 +140,8 @@ where
     let mut positions = Vec::with_capacity(part.len());
     for &position in part {
         let operation = &history.operations[position as usize];
-        // A failed operation had no effect. As an entry without a reply, it could have one.
+        // A failed operation had no effect. It has no reply, so as an entry it would count as an
+        // operation of unknown outcome, and the search could let it take effect.
         if operation.outcome == Outcome::Failed {
             continue;
         }
@@ -141,6 +152,9 @@ where
             completed: operation.completed,
         });
         positions.push(Some(position));
+        // An unrecorded call is like an operation of unknown outcome: it may take effect at any
+        // later time, or never. Adding it here keeps the entries sorted by invocation, as the
+        // search requires.
         while let Some(UnrecordedCall { call, .. }) =
             unrecorded.next_if(|next| next.after == position)
         {
@@ -164,6 +178,8 @@ fn verdict_of(
     };
     match result {
         Search::Linearization(order) => Verdict::Holds(Witness { order: to_positions(order) }),
+        // The evidence is the operations that were in progress where the search got stuck. An
+        // unrecorded call never completes, so `stuck` is not one, and has a position.
         Search::None { stuck, open, longest: _ } => Verdict::Violated(Evidence {
             operations: to_positions(open),
             reason: why_stuck(history, positions[stuck as usize].expect("it has a completion")),

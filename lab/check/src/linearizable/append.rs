@@ -1,15 +1,17 @@
-//! Groups the puts, appends and gets of one key into [`blocks`](super::blocks).
+//! Groups the puts, appends and gets of one key into [`blocks`](super::blocks), so that their
+//! linearizability can be checked without a search.
 //!
-//! A get shows the order of all writes since the last put. A *piece* is the text of one put or
-//! append. If "x" was put and "a" and "b" were appended, the replies "xb" and "xba" give this
-//! order: put "x", append "b", get "xb", append "a", get "xba". No other put can come in between,
-//! so these operations are one *block*. An append that no get shows can go to the end of any block,
-//! so it is a block of its own.
+//! A put replaces the key's text and an append extends it, so a get shows the order of all writes
+//! since the last put. A *piece* is the text of one put or append. If "x" was put and "a" and "b"
+//! were appended, the replies "xb" and "xba" give this order: put "x", append "b", get "xb", append
+//! "a", get "xba". No other write can come in between, so these operations are one *block*.
+//!
+//! A write that no get shows is a block of its own. It can go between any two blocks: the gets of
+//! the earlier block are over, and the next put replaces the text before another get sees it.
 //!
 //! Each piece in a block's text is an *occurrence*. If several appends have the same text, real
-//! time must say which of them wrote an occurrence. The writer was invoked before any get that
-//! shows the occurrence completed, and it completed after the writers of the earlier occurrences
-//! were invoked. If that leaves a choice, this algorithm declines, and the general search decides.
+//! time must say which of them wrote an occurrence (see `only_writer`). If that leaves a choice,
+//! this algorithm declines, and the general search decides.
 //!
 //! This grouping is our own. Cutting the replies takes a binary search for each occurrence, and
 //! finding an occurrence's writer takes a scan of its block up to there. `append_texts` collects
@@ -45,7 +47,7 @@ struct Occurrence {
     /// The put or append that wrote it, once that is known.
     writer: Option<u32>,
     /// The earliest completion of a get that shows it. Until `find_writers` runs, only the gets
-    /// whose text ends with this occurrence count.
+    /// whose text ends with this occurrence count, and it is `NEVER` if there is no such get.
     seen: Time,
 }
 
@@ -59,15 +61,17 @@ struct OccurrenceId {
 /// The blocks of one key. Operations are named by their positions in the history.
 struct Grouping<'a> {
     history: &'a History,
-    /// An append leaves its piece's list when it is found to be the writer of an occurrence.
+    /// The distinct texts that were written, each with its puts and appends. An append writes only
+    /// one occurrence, so it leaves its piece's list once that occurrence is found.
     pieces: Vec<Piece<'a>>,
     /// For each piece, its occurrences whose writer is not known yet.
     unassigned: Vec<Vec<OccurrenceId>>,
     /// Block 0 is that of the initial text.
     blocks: Vec<Block<'a>>,
     block_of_put: HashMap<u32, u32, FixedState>,
-    /// The operations that have a position in a block so far. The write of the k-th occurrence has
-    /// position 2k, counting from k = 1. The gets that show k occurrences have position 2k + 1.
+    /// The operations that have been given a block so far. `Member::position` orders them within
+    /// the block: the write of the k-th occurrence has 2k, counting from k = 1, and the gets that
+    /// show k occurrences follow it with 2k + 1. So put "x", get "x", append "b" have 2, 3 and 4.
     members: Vec<Member>,
 }
 
@@ -98,7 +102,8 @@ fn never_written(get: Get<'_>) -> Unplaced {
 }
 
 impl<'a> Grouping<'a> {
-    /// The number of the block that a get belongs to. The first get of a block creates it.
+    /// The number of the block that a get belongs to: that of the put with which its text begins,
+    /// or 0 if there is no such put. The first get of a put's block creates the block.
     fn block_of(&mut self, get: Get<'_>) -> Result<u32, Unplaced> {
         let Some(put) = self.leading_put(get)? else { return Ok(0) };
         let new_block = self.blocks.len() as u32;
@@ -111,7 +116,7 @@ impl<'a> Grouping<'a> {
 
     /// The put with which the text of a get begins; `None` if the text grew from the initial one.
     fn leading_put(&self, get: Get<'_>) -> Result<Option<u32>, Unplaced> {
-        // No piece is empty, so only the initial text can be.
+        // No put or append has an empty text, so an empty reply is the initial text.
         if get.text.is_empty() {
             return Ok(None);
         }
@@ -122,7 +127,8 @@ impl<'a> Grouping<'a> {
         match first.puts[..] {
             // The first piece was only ever appended, so no put came before it.
             [] => Ok(None),
-            // The piece may also have been appended to the initial text, which is another block.
+            // The reply "x" may come from the put of "x", or from an append of "x" to the empty
+            // initial text. Only real time can rule out the append.
             [_] if self.can_precede_all_puts(&first.appends) => {
                 Err(Unplaced::Declined("a text was put and appended at about the same time"))
             }
@@ -140,9 +146,11 @@ impl<'a> Grouping<'a> {
         }
         let operations = &self.history.operations;
         let puts = self.pieces.iter().flat_map(|piece| &piece.puts);
-        // The earliest completion of any put. An append that was invoked later follows that put.
-        let first_put = puts.map(|&put| operations[put as usize].completed).min().unwrap_or(NEVER);
-        appends.iter().any(|&append| operations[append as usize].invoked <= first_put)
+        // An append that was invoked after some put had completed follows that put. Without any
+        // put, every append qualifies.
+        let completions = puts.map(|&put| operations[put as usize].completed);
+        let first_put_completed = completions.min().unwrap_or(NEVER);
+        appends.iter().any(|&append| operations[append as usize].invoked <= first_put_completed)
     }
 
     /// Places a get in its block, and adds the occurrences that no shorter get has shown.
@@ -166,7 +174,7 @@ impl<'a> Grouping<'a> {
                 continue;
             }
             // Every other occurrence must have been appended. A piece has at least one writer, so
-            // without an append it has a put to cite.
+            // without an append it has a put to cite, and the fallback is never used.
             if piece.appends.is_empty() {
                 let put = piece.puts.first().copied().unwrap_or(get.operation);
                 let reason = "a put is shown after other texts, which it should have replaced";
@@ -177,8 +185,9 @@ impl<'a> Grouping<'a> {
             block.occurrences.push(Occurrence { writer: None, seen: NEVER });
         }
         block.longest = get;
-        // Only the last occurrence is updated, and `find_writers` passes the time on to the earlier
-        // ones. A get of the empty text shows no occurrence.
+        // Updating all occurrences would take a pass over the block for each get. So only the last
+        // is updated, and `find_writers` passes the time on to the earlier ones. A get of the empty
+        // text shows no occurrence.
         if let Some(last) = block.occurrences.last_mut() {
             last.seen = last.seen.min(self.history.operations[get.operation as usize].completed);
         }
@@ -228,6 +237,7 @@ impl<'a> Grouping<'a> {
             };
             self.blocks[id.block as usize].occurrences[id.index as usize].writer = Some(append);
             self.pieces[piece].appends.retain(|&other| other != append);
+            // This moves another occurrence to the index `next`, so `next` does not advance.
             self.unassigned[piece].swap_remove(next);
             assigned += 1;
         }
@@ -240,10 +250,13 @@ impl<'a> Grouping<'a> {
         let operations = &self.history.operations;
         let block = &self.blocks[id.block as usize];
         let earlier = &block.occurrences[..id.index as usize];
-        // A writer that is not known yet sets no bound. It may do so in a later round.
+        // The append took effect after the writes of the earlier occurrences, so not before any of
+        // them was invoked. A writer that is not known yet sets no bound, but may in a later round.
         let earlier_writers = earlier.iter().filter_map(|occurrence| occurrence.writer);
         let invocations = earlier_writers.map(|writer| operations[writer as usize].invoked);
         let not_before = invocations.max().unwrap_or(Time::MIN);
+        // The append also took effect before each get that shows it, so not after any of those gets
+        // completed.
         let not_after = block.occurrences[id.index as usize].seen;
 
         let appends = &self.pieces[piece].appends;
@@ -264,6 +277,7 @@ impl<'a> Grouping<'a> {
 
     /// Adds the puts and appends among `part` to the gets that are placed already.
     fn place_writes(mut self, part: &[u32]) -> Placement {
+        // The occurrence of each write that a get shows. By now every occurrence has its writer.
         let mut shown: HashMap<u32, OccurrenceId, FixedState> = HashMap::default();
         for (number, block) in self.blocks.iter().enumerate() {
             for (index, occurrence) in block.occurrences.iter().enumerate() {
@@ -281,10 +295,12 @@ impl<'a> Grouping<'a> {
                 continue;
             }
             match shown.get(&i) {
+                // The position is 2k for the k-th occurrence, and `index` counts from 0.
                 Some(&OccurrenceId { block, index }) => {
                     self.members.push(Member { operation: i, block, position: 2 * (index + 1) });
                 }
-                // No get shows this write, and it may never have taken effect.
+                // No get shows this write, and its outcome is unknown. It may never have taken
+                // effect, so the order can leave it out.
                 None if operation.is_unknown() => {}
                 // It took effect, but no get saw it. It is a block of its own, so it must fall
                 // between other blocks, where no get would show it.

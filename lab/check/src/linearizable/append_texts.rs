@@ -1,7 +1,8 @@
-//! Collects the texts that were written to a key and read from it: the first step of `append`.
+//! Collects the texts that were written to a key and read from it, for the module `append`.
 //!
-//! A put replaces the key's text, an append extends it, and a get returns it. `append` derives the
-//! order of the writes from the replies of the gets.
+//! A put replaces the key's text, an append extends it, and a get returns it. The module `append`
+//! checks linearizability without a search, by deriving the order of the writes from the replies of
+//! the gets. In a history, a put is a `Call::Write` and a get is a `Call::Read`.
 //!
 //! A *piece* is a text that a put or an append wrote. The reply of a get is a sequence of pieces,
 //! without separators. If no piece is a prefix of another, a reply can be cut into pieces in only
@@ -23,6 +24,7 @@ pub(super) struct Piece<'a> {
 #[derive(Clone, Copy)]
 pub(super) struct Get<'a> {
     pub(super) text: &'a str,
+    /// The position of the get in the history.
     pub(super) operation: u32,
 }
 
@@ -79,7 +81,8 @@ fn group_into_pieces<'a>(
     let mut pieces: Vec<Piece<'a>> = Vec::new();
     for same_text in writes.chunk_by(|one, next| one.0 == next.0) {
         let (text, _) = same_text[0];
-        // In sorted order, a text that is a prefix of any other is a prefix of the next one.
+        // In sorted order, the texts that begin with some prefix directly follow that prefix, as in
+        // "a", "ab", "ac", "b". So it is enough to compare neighbours.
         if pieces.last().is_some_and(|previous| text.starts_with(previous.text)) {
             return Err(Unplaced::Declined("one text is a prefix of another"));
         }
@@ -87,6 +90,7 @@ fn group_into_pieces<'a>(
         for &(_, write) in same_text {
             match history.operations[write as usize].call {
                 Call::Write(_) => piece.puts.push(write),
+                // `collect` passes only puts and appends.
                 _ => piece.appends.push(write),
             }
         }
@@ -95,10 +99,11 @@ fn group_into_pieces<'a>(
     Ok(pieces)
 }
 
-/// The index of the piece with which `text` begins, if there is one.
+/// The index of the piece with which `text` begins, if there is one. `pieces` is `Texts::pieces`.
 pub(super) fn first_piece(pieces: &[Piece<'_>], text: &str) -> Option<usize> {
-    // No piece is a prefix of another, so only the last piece that sorts at or before `text` can be
-    // its prefix.
+    // A prefix of `text` sorts at or before `text`. Any piece between the two would begin with that
+    // prefix too, and no piece is a prefix of another. So only the last piece at or before `text`
+    // can match. If all pieces sort after `text`, none does.
     let index = pieces.partition_point(|piece| piece.text <= text).checked_sub(1)?;
     if text.starts_with(pieces[index].text) { Some(index) } else { None }
 }

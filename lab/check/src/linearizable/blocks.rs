@@ -2,8 +2,9 @@
 //!
 //! A *block* is a group of operations that must be contiguous in every linearization: a write with
 //! its reads, a chain of compare-and-sets, or a put with the appends and gets that grew from it.
-//! Each model's shortcut finds the blocks, and gives each operation a *position* in its block.
-//! Equal positions may have any order. This module checks the result against real time.
+//! A *shortcut* is an algorithm for one kind of object that avoids the search over all orders. It
+//! finds the blocks, and gives each operation a *position* in its block. Operations with equal
+//! positions may have any order. This module checks the result against real time.
 //!
 //! A block's *zone* is given by its earliest completion and its latest invocation. Block A must
 //! come before block B if A's earliest completion precedes B's latest invocation. For example, a
@@ -83,7 +84,8 @@ pub enum Conflict {
     },
 }
 
-/// What real time says about one block.
+/// What real time says about one block. Throughout, an operation precedes another only if it
+/// completed strictly before the other was invoked; equal times count as concurrent.
 #[derive(Clone, Copy)]
 struct Zone {
     /// The earliest completion in the block; `Time::MIN` for block 0.
@@ -100,8 +102,8 @@ struct Zone {
 }
 
 impl Zone {
-    /// The zone of a block, whose sorted members begin at index `start` of all members. It also
-    /// checks their order against real time.
+    /// The zone of a block, which is not empty and is sorted by position. Its members begin at
+    /// index `start` of all members. Returns a conflict if their order contradicts real time.
     fn of(operations: &[Operation], block: &[Member], start: usize) -> Result<Zone, Conflict> {
         let mut zone = Zone {
             first_completion: NEVER,
@@ -113,7 +115,9 @@ impl Zone {
         };
         for member in block {
             let operation = &operations[member.operation as usize];
-            // If this operation precedes any member before it, it precedes the one invoked last.
+            // So far, `zone` covers the members that are ordered before this operation. If this
+            // operation completed before any of them was invoked, it also completed before the
+            // latest of their invocations. So one comparison is enough.
             if operation.completed < zone.last_invocation {
                 let earlier = zone.last_invoked;
                 return Err(Conflict::Within { earlier, later: member.operation });
@@ -135,8 +139,9 @@ impl Zone {
         Ok(zone)
     }
 
-    /// A *forward* block occupies the object from its first completion to its last invocation. In
-    /// any other block all operations overlap, so it needs only one moment between these two times.
+    /// A zone is *forward* if one of its operations completes before another is invoked. Its block
+    /// then occupies the object from its first completion to its last invocation. In a *backward*
+    /// zone all operations overlap, so its block needs only one moment between these two times.
     fn is_forward(&self) -> bool {
         self.first_completion < self.last_invocation
     }
@@ -163,13 +168,14 @@ impl Zone {
 
 /// Returns a linearization of the members, or the operations that rule one out.
 ///
-/// `members` may be in any order, and `blocks` is the number of their blocks.
+/// `members` may be in any order. `blocks` is the number of their blocks, and only sizes a buffer.
 pub fn order(
     operations: &[Operation],
     mut members: Vec<Member>,
     blocks: usize,
 ) -> Result<Vec<u32>, Conflict> {
-    // Within one position, the order of invocation never contradicts real time.
+    // Members with equal positions may have any order. They are sorted by invocation, because that
+    // order never contradicts real time, so `Zone::of` finds no false conflict between them.
     members.sort_unstable_by_key(|member| {
         let invoked = operations[member.operation as usize].invoked;
         (member.block, member.position, invoked, member.operation)
@@ -191,13 +197,16 @@ pub fn order(
 
 /// Sorts the zones into an order that real time allows, or finds two that conflict.
 ///
-/// Two forward zones conflict if they overlap. Any other zone conflicts with a forward zone that it
-/// lies inside. Two zones that are not forward never conflict.
+/// Two forward zones conflict if they overlap. A backward zone conflicts with a forward zone that
+/// it lies inside. Two backward zones never conflict. If no two zones conflict, real time allows
+/// the order in which they begin.
 fn sort_zones(zones: &mut [Zone]) -> Result<(), Conflict> {
-    // If two zones begin together, the forward one goes second: the other one can take its single
-    // moment right at the beginning, and may have no time left afterwards.
+    // If two zones begin together, the backward one goes first: it can take its single moment right
+    // at the beginning, and may have no time left after the forward one.
     zones.sort_unstable_by_key(|zone| (zone.begins(), zone.is_forward()));
-    // If a zone conflicts with an earlier one, it conflicts with the forward zone that ends last.
+    // In a conflict, the zone that sorts first is forward, and still occupies the object when the
+    // other zone needs it. The earlier forward zone that ends last then occupies it too. So each
+    // zone is compared with that one alone.
     let mut furthest: Option<&Zone> = None;
     for zone in zones.iter() {
         if let Some(earlier) = furthest
@@ -206,9 +215,9 @@ fn sort_zones(zones: &mut [Zone]) -> Result<(), Conflict> {
         {
             return Err(earlier.conflict_with(zone));
         }
-        if zone.is_forward()
-            && furthest.is_none_or(|earlier| zone.last_invocation > earlier.last_invocation)
-        {
+        let ends_later =
+            furthest.is_none_or(|earlier| zone.last_invocation > earlier.last_invocation);
+        if zone.is_forward() && ends_later {
             furthest = Some(zone);
         }
     }

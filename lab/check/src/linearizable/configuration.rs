@@ -2,13 +2,14 @@
 //!
 //! The search *places* operations one after another, which means that it appends them to an order.
 //! Many orders lead to the same configuration, and all of those can be continued in the same ways.
-//! So the search remembers each configuration, and explores it only once. That takes most of its
-//! memory, so the type is small.
+//! So the search remembers each configuration, and explores it only once. The remembered
+//! configurations take most of the search's memory, so this type is kept small.
 //!
 //! An *entry* is an operation of the search's input. The search goes through the entries'
 //! completions in order of time, and *passes* a completion once its entry is placed. The *stage* is
 //! the number of passed completions. An entry is *open* if it is in progress at the next
-//! completion. While it is open it has a *slot*: the bit that says whether it is placed.
+//! completion. While it is open it has a *slot*: the bit that says whether it is placed. Other
+//! entries need no bit: those that have completed are all placed, and none of the later ones is.
 
 use super::plan::Plan;
 use super::states::NO_STATE;
@@ -18,11 +19,13 @@ use super::states::NO_STATE;
 pub(super) struct Configuration<const W: usize> {
     /// How many completions have been passed.
     pub(super) stage: u32,
-    /// The number of the model's state.
+    /// The state of the object after the placed entries. The search numbers the distinct states,
+    /// and this is such a number.
     pub(super) state: u32,
     /// If the last placed entry has an unknown outcome, the state before that entry, and otherwise
     /// [`NO_STATE`]. If the next entry leads to the same result from this earlier state, the entry
-    /// of unknown outcome was needless, and the search drops the branch (its rule 3).
+    /// of unknown outcome was needless, as a write of 1 is directly before a write of 2. The search
+    /// then drops the branch, because it also tries the order without that entry.
     pub(super) state_before_unknown: u32,
     /// One bit for each slot: whether the open entry that has the slot is placed.
     placed: [u64; W],
@@ -51,15 +54,20 @@ impl<const W: usize> Configuration<W> {
         self.stage += 1;
     }
 
-    /// Whether an entry is placed. The entry need not be open at this stage.
+    /// Whether an entry is placed. The entry need not be open at this stage, but some completion
+    /// must still be ahead. `plan` has the times and slots of all entries.
     pub(super) fn has_placed_entry(&self, plan: &Plan, entry: u32) -> bool {
         let entry = entry as usize;
+        // `entries.stage` has the stage at which each entry completes. For an entry of unknown
+        // outcome, which never completes, it is greater than every stage.
         let has_completed = plan.entries.stage[entry] < self.stage;
         if has_completed {
             return true;
         }
-        // Before the entry's invocation its slot may belong to another entry.
-        let now = plan.entries.completed[plan.completions[self.stage as usize] as usize];
-        plan.entries.invoked[entry] <= now && self.has_placed(plan.entries.slot[entry])
+        // The bit counts only while the entry is open. Before the entry's invocation, its slot may
+        // belong to another entry.
+        let next_to_complete = plan.completions[self.stage as usize] as usize;
+        let is_open = plan.entries.invoked[entry] <= plan.entries.completed[next_to_complete];
+        is_open && self.has_placed(plan.entries.slot[entry])
     }
 }

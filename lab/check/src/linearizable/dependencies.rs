@@ -2,9 +2,12 @@
 //!
 //! The values that transactions read give dependencies between them: for example, a transaction
 //! must follow the one whose write it read. These mostly determine the order of the transactions.
-//! [`transactions`](crate::transactions) has that algorithm. This file runs it before the general
-//! [`search`](super::search), with a budget of its own, so that the search still gets a turn if the
-//! dependencies do not decide. The caller's deadline and memory limit do not apply here.
+//! [`transactions`](crate::transactions) has that algorithm. This file runs it as a first attempt.
+//! If it does not decide, the caller runs the general [`search`](super::search) over all orders.
+//!
+//! The attempt has a fixed number of steps of its own, so that the search still gets a turn. It
+//! does not see the caller's budget, so neither the caller's deadline nor its memory limit stops
+//! it.
 
 use crate::budget::Budget;
 use crate::history::History;
@@ -15,8 +18,11 @@ use crate::verdict::{Level, Verdict};
 /// histories here, and delays the search for the rest.
 const STEPS_MAX: u64 = 50_000_000;
 
-/// Judges transactions over lists and registers; `part` must be all of them. Returns `None` if
-/// their dependencies do not decide.
+/// Judges transactions over lists and registers. Returns `None` if their dependencies do not
+/// decide: the reads leave the order of some writes open, or the steps run out.
+///
+/// `part` has the positions of the operations to judge. For other models it may be those of one
+/// key, but here it must be the whole history, because a `Judge` always checks all transactions.
 pub(super) fn judge(history: &History, part: &[u32]) -> Option<Verdict> {
     debug_assert_eq!(
         part.len(),

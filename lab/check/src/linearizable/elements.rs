@@ -17,10 +17,12 @@ use crate::explain::words;
 use crate::history::{Call, History, Outcome, Reply, Value};
 use crate::verdict::{Evidence, Verdict};
 
-/// Judges the operations `part` of one set. Returns `None` if one of them concerns more than one
-/// element, such as a read that shows the members.
+/// Judges the operations of one set, whose positions in the history are `part`. Returns `None` if
+/// one of them concerns more than one element, such as a read that shows the members.
 pub(super) fn judge(history: &History, part: &[u32], budget: &Budget<'_>) -> Option<Verdict> {
     let mut by_element: HashMap<Value, Vec<u32>, FixedState> = HashMap::default();
+    // A verdict that holds comes with one order of all operations. The merger interleaves the
+    // orders of the single elements so that the result respects real time.
     let mut merger = Merger::with_capacity(0);
     for &i in part {
         let operation = &history.operations[i as usize];
@@ -30,14 +32,15 @@ pub(super) fn judge(history: &History, part: &[u32], budget: &Budget<'_>) -> Opt
             (Call::Add(value) | Call::Remove(value), _) => {
                 by_element.entry(*value).or_default().push(i);
             }
-            // A read whose result was not recorded belongs to no element, and fits anywhere. It
-            // goes straight into the merged order.
+            // A read whose result was not recorded belongs to no element, and fits anywhere. Unlike
+            // a read of unknown outcome it certainly happened, so it goes into the merged order.
             (Call::Read, Outcome::Ok(Reply::Done)) => merger.add(history, &[i]),
             _ => return None,
         }
     }
     let mut elements: Vec<Vec<u32>> = by_element.into_values().collect();
-    // Which violation is reported must not depend on the hash table.
+    // Only the first violation is reported, and which one that is must not depend on the hash
+    // table. So the elements are checked in the order of their first operations.
     elements.sort_unstable_by_key(|operations| operations[0]);
 
     let mut undecided = None;
@@ -52,6 +55,7 @@ pub(super) fn judge(history: &History, part: &[u32], budget: &Budget<'_>) -> Opt
             unknown @ Verdict::Unknown(_) => undecided = Some(unknown),
         }
     }
+    // No element is violated, but the set is known to be linearizable only if all were decided.
     Some(undecided.unwrap_or_else(|| Verdict::Holds(merger.finish())))
 }
 
@@ -59,6 +63,7 @@ pub(super) fn judge(history: &History, part: &[u32], budget: &Budget<'_>) -> Opt
 /// `operations` are those of one element. The search would find this too, but explain it less well.
 fn new_twice(history: &History, operations: &[u32]) -> Option<Evidence> {
     let operation = |i: u32| &history.operations[i as usize];
+    // After a remove, the element may rightly be new again.
     if operations.iter().any(|&i| matches!(operation(i).call, Call::Remove(_))) {
         return None;
     }
@@ -78,6 +83,7 @@ fn new_twice(history: &History, operations: &[u32]) -> Option<Evidence> {
         operations: vec![first, second],
         reason,
         key: Some(operation(first).key),
+        // These two adds show the violation even without the rest of the history.
         sufficient: true,
         cycle: Vec::new(),
     })

@@ -1,13 +1,19 @@
 //! The input and the result of a [`search`](super::search).
 //!
+//! The search looks for a *linearization*: an order of the operations that respects real time, and
+//! in which the *model*, the sequential specification of the object, gives every recorded reply.
 //! The input is a list of *entries*, one for each operation that may have taken effect. The result
 //! names entries by their indexes in that list.
+//!
+//! The search goes through the entries' completions in order of time, and extends an order as it
+//! goes. An order *gets past* a completion if it contains that entry and all that complete earlier.
 
 use crate::history::Time;
 use crate::model::Model;
 use crate::verdict::Limit;
 
-/// An operation that took effect, or may have. Leave out operations that are known to have failed.
+/// An operation that took effect, or may have. Leave out operations that are known to have failed:
+/// an entry without a reply counts as one of unknown outcome, and the search may give it an effect.
 pub struct Entry<'a, M: Model> {
     /// The client's request.
     pub call: &'a M::Call,
@@ -24,11 +30,12 @@ pub struct Entry<'a, M: Model> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Search {
     /// An order that respects real time and explains every reply. It has all entries that
-    /// completed, and some of those of unknown outcome.
+    /// completed. It may lack entries of unknown outcome, because those need not have happened.
     Linearization(Vec<u32>),
     /// There is no linearization.
     None {
-        /// The first entry whose completion no order gets past.
+        /// The first entry whose completion no order gets past. Its own reply may be correct: for
+        /// some models the search abandons an order as soon as a later read has become impossible.
         stuck: u32,
         /// The answered entries that are in progress at that completion, including `stuck`.
         open: Vec<u32>,

@@ -23,7 +23,8 @@ const SHOWN_ALONE_MAX: usize = 24;
 /// The budget of that search. The verdict is known already, so it is not worth a long wait.
 const SHOWN_ALONE_STEPS: u64 = 100_000;
 
-/// The evidence for operations that contradict one another.
+/// The evidence for operations that contradict one another. `found` has those operations, and the
+/// algorithm's sentence about them, which is empty if the algorithm gave none.
 pub(super) fn of_contradiction(history: &History, part: &[u32], found: Impossible) -> Evidence {
     let Impossible { mut operations, mut reason } = found;
     operations.sort_unstable();
@@ -32,24 +33,33 @@ pub(super) fn of_contradiction(history: &History, part: &[u32], found: Impossibl
         return described;
     }
     if history.model == ModelKind::Register {
-        // Without its write, any read would look impossible. The write may be a compare-and-set,
-        // which has seen a value itself, so repeat, until the evidence is too long to be searched.
-        // This is for registers only, where a read returns exactly the value that one write wrote.
-        while operations.len() <= SHOWN_ALONE_MAX {
-            let before = operations.len();
-            add_writers(history, part, &mut operations);
-            if operations.len() == before {
-                break;
-            }
-        }
+        add_writers_transitively(history, part, &mut operations);
     }
-    // For registers and sets only the known patterns name a culprit. None of them fits here, so the
-    // sentence merely lists the operations.
-    if reason.is_empty() || matches!(history.model, ModelKind::Register | ModelKind::Set) {
+    // An algorithm knows which operations take part in a contradiction, but not which of them is
+    // wrong, so its sentence may blame a correct read. For registers and sets only a known pattern
+    // may name the wrong operation. None fits here, so the sentence merely lists the operations.
+    let only_patterns_may_blame = matches!(history.model, ModelKind::Register | ModelKind::Set);
+    if reason.is_empty() || only_patterns_may_blame {
         reason = sentence::no_order(history, &operations);
     }
     let sufficient = is_violation_alone(history, &operations);
     Evidence { operations, reason, key: key_of(history, part), sufficient, cycle: Vec::new() }
+}
+
+/// Adds the writes that explain the values which `operations` saw. Without its write, any read
+/// would look impossible. This works only for registers, where a read returns exactly the value
+/// that one write wrote.
+///
+/// An added write may be a compare-and-set, which has seen a value itself. So this repeats until it
+/// finds nothing new, or until the evidence is too long for `is_violation_alone` to search.
+fn add_writers_transitively(history: &History, part: &[u32], operations: &mut Vec<u32>) {
+    while operations.len() <= SHOWN_ALONE_MAX {
+        let before = operations.len();
+        add_writers(history, part, operations);
+        if operations.len() == before {
+            break;
+        }
+    }
 }
 
 /// Adds the writes of all values that `operations` read or compared with.
@@ -74,7 +84,8 @@ fn add_writers(history: &History, part: &[u32], operations: &mut Vec<u32>) {
 
 /// Whether these operations are known not to be linearizable when they are cut out of the history.
 fn is_violation_alone(history: &History, operations: &[u32]) -> bool {
-    // Any read of a set is impossible without the adds of all its members, which proves nothing.
+    // The evidence about a set need not have the adds of all members that a read shows. Without
+    // those adds even a correct read is impossible, so a failed search would prove nothing.
     if history.model == ModelKind::Set || operations.len() > SHOWN_ALONE_MAX {
         return false;
     }
@@ -91,10 +102,13 @@ pub(super) fn of_conflict(history: &History, part: &[u32], conflict: &Conflict) 
         {
             (Impossible::among(vec![earlier, later, read]), Vec::new())
         }
+        // The replies put `earlier` before `later` in their block, and real time says the opposite.
         Conflict::Within { earlier, later } => {
             against_real_time(history, earlier, later, Why::WriteOrder)
         }
-        // An operation saw the initial value after another had completed that replaces this value.
+        // `None` marks the block of the initial value, which precedes all other blocks. But its
+        // operation `stale` was invoked after `first`, of another block, had completed. So the
+        // initial value had been overwritten by then.
         Conflict::Between { one: (None, stale), other: (first, _) } => {
             against_real_time(history, stale, first, Why::Overwrites)
         }
@@ -117,10 +131,11 @@ pub(super) fn of_conflict(history: &History, part: &[u32], conflict: &Conflict) 
         }
     };
     let mut evidence = of_contradiction(history, part, contradiction);
-    // A known pattern may have brought its own cycle, or other operations than this cycle needs.
+    // If a known pattern matched, keep the pattern's own cycle. The pattern may also cite other
+    // operations than the conflict, and the cycle must not name an operation that is not cited.
     let cited = &evidence.operations;
-    let fits = cycle.iter().all(|edge| cited.contains(&edge.before) && cited.contains(&edge.after));
-    if evidence.cycle.is_empty() && fits {
+    let is_cited = |edge: &Edge| cited.contains(&edge.before) && cited.contains(&edge.after);
+    if evidence.cycle.is_empty() && cycle.iter().all(is_cited) {
         evidence.cycle = cycle;
     }
     evidence

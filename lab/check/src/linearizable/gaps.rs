@@ -1,14 +1,17 @@
 //! Narrows down what can have created a revision of etcd's store that no reply claims.
 //!
-//! The store's *revision* grows by one with each change of its keys, and one that no reply claims
-//! is a *gap*. Its *candidates* are the operations of unknown outcome, and the leases that may have
-//! expired. [`revisions`](super::revisions) *replays* the store in order of revision, and
-//! backtracks over the candidates. So each candidate that is ruled out here saves a whole branch.
+//! The store's *revision* grows by one with each change of its keys. If two puts are answered with
+//! the revisions 4 and 6, and no reply claims 5, then revision 5 is a *gap*. The *candidates* for a
+//! gap are the operations of unknown outcome, and the expiries of leases, which delete the keys
+//! that are attached to the lease. [`revisions`](super::revisions) *replays* the store in order of
+//! revision, and backtracks over the candidates. So each candidate that is ruled out here saves a
+//! whole branch.
 //!
 //! Later replies and watch events may show what changed in a gap. For example, a read returns key
-//! "a" with value 1, last modified at revision 5. Only a put of 1 to "a" can then fill gap 5. All
-//! calls here are requests to etcd, because `Ranking::of` declines any other history. So the
-//! fallbacks for other calls are never used.
+//! "a" with value 1, last modified at revision 5. Only a put of 1 to "a" can then fill gap 5.
+//!
+//! Operations are named by their positions in the history, which is sorted by invocation. Only
+//! histories of requests to etcd are replayed, so the fallbacks for other calls are never used.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -27,7 +30,7 @@ pub(super) enum Candidate {
     /// The expiry of the lease with this ID.
     Expiry(i64),
     /// The answered operation at this position. Its reply has the revision, but does not say
-    /// whether it changed the store.
+    /// whether it changed the store. The replay adds these candidates itself.
     Answered(u32),
 }
 
@@ -45,7 +48,8 @@ type SeenChanges = HashMap<i64, Vec<SeenChange>, FixedState>;
 /// What a history reveals about its gaps.
 pub(super) struct Clues<'a> {
     history: &'a History,
-    /// Whether real time limits when an operation took effect, or only the order in its process.
+    /// What limits when an operation took effect: real time, for linearizability, or only the order
+    /// within its process (its *session*), for sequential consistency.
     binds: Binds,
     /// The operations of unknown outcome, in order of invocation.
     unknown: &'a [u32],
@@ -57,8 +61,8 @@ pub(super) struct Clues<'a> {
 impl<'a> Clues<'a> {
     pub(super) fn new(history: &'a History, ranking: &'a Ranking, binds: Binds) -> Clues<'a> {
         // Collecting the changes takes a pass over all replies, so skip it if it is of little use.
-        // Without operations of unknown outcome, the only candidates are expiries. To choose among
-        // those takes a seen deletion, and only a watch shows deletions.
+        // Without operations of unknown outcome, the only candidates are expiries. Only a seen
+        // deletion tells one expiry from another, and only a watch shows deletions.
         let needs_changes = !ranking.unknown.is_empty() || !history.watches.is_empty();
         Clues {
             history,
@@ -90,24 +94,31 @@ impl<'a> Clues<'a> {
                 candidates.push(Candidate::Operation(i));
             }
         }
-        // An expiry only deletes keys.
-        if seen.iter().all(|change| change.value.is_none()) {
+        // An expiry only deletes keys, so it cannot fill a gap in which a put was seen. Otherwise
+        // any lease that has keys may have expired, because its duration is not checked here.
+        let no_put_was_seen = seen.iter().all(|change| change.value.is_none());
+        if no_put_was_seen {
             candidates.extend(store.expirable().into_iter().map(Candidate::Expiry));
         }
         // Start with the candidates that explain a seen deletion. Otherwise the replay might try
-        // all orders of the leases that expire together. The key must be in the store, or its lease
-        // is not known. The sort puts `false` first, hence the negation.
+        // all orders of the leases that expire together. If the deleted key is not present in the
+        // store, its lease is not known, and the order stays as it is.
         if let Some(deletion) = seen.iter().find(|change| change.value.is_none())
             && let Slot::Present(Entry { lease, .. }) = store.slot(names, deletion.key)
         {
+            // `false` sorts first, hence the negation.
             candidates.sort_by_key(|&candidate| !self.may_delete(candidate, deletion.key, lease));
         }
         candidates
     }
 
-    /// The grants of unknown outcome that the operation `i` needs to create the next revision of
-    /// `store`, because it names leases that have ended. `deadline` and `used` are as for
-    /// [`Clues::candidates`].
+    /// The grants of unknown outcome that must run before the operation `i`, so that it can create
+    /// the next revision of `store`. `deadline` and `used` are as for [`Clues::candidates`].
+    ///
+    /// etcd refuses a put whose lease has ended, but the lease's ID can be granted again. A grant
+    /// creates no revision, so it never fills a gap, and must be found through the put that needs
+    /// it. For example, lease 7 is revoked, a grant of 7 gets no reply, and a put with lease 7
+    /// succeeds. That grant must have taken effect.
     pub(super) fn needed_grants(
         &self,
         store: &Store,
@@ -115,30 +126,30 @@ impl<'a> Clues<'a> {
         deadline: Time,
         used: &[u32],
     ) -> Vec<u32> {
-        let mut leases = attached_leases(&self.history.operations[i as usize]);
-        leases.retain(|&lease| store.is_revoked(lease));
+        let mut ended_leases = attached_leases(&self.history.operations[i as usize]);
+        ended_leases.retain(|&lease| store.is_revoked(lease));
         let mut grants = Vec::new();
         for (&grant, &session_revision) in self.unknown.iter().zip(&self.session_revisions) {
-            if leases.is_empty() {
+            if ended_leases.is_empty() {
                 break;
             }
             if let Call::Etcd(request) = &self.history.operations[grant as usize].call
                 && let Request::LeaseGrant { id, .. } = **request
-                && leases.contains(&id)
+                && ended_leases.contains(&id)
                 && !used.contains(&grant)
                 && self.is_early_enough(grant, session_revision, store.revision + 1, deadline)
             {
                 // One grant is enough for a lease. Any equal grants stay unused for later gaps.
-                leases.retain(|&lease| lease != id);
+                ended_leases.retain(|&lease| lease != id);
                 grants.push(grant);
             }
         }
         grants
     }
 
-    /// Whether the operation `i` of unknown outcome can have taken effect before `revision`
-    /// existed. `session_revision` is the highest revision that its process had seen before, and
-    /// `deadline` is the earliest completion of an operation that comes later.
+    /// Whether the operation `i` of unknown outcome was invoked early enough to create `revision`,
+    /// or to take effect just before it. `session_revision` is the highest revision that its
+    /// process had seen before, and `deadline` is the earliest completion after the gap.
     fn is_early_enough(
         &self,
         i: u32,
@@ -147,7 +158,9 @@ impl<'a> Clues<'a> {
         deadline: Time,
     ) -> bool {
         match self.binds {
+            // If it was invoked after the deadline, it follows an operation that is after the gap.
             Binds::RealTime => self.history.operations[i as usize].invoked <= deadline,
+            // If its process had seen the revision already, it came too late to create it.
             Binds::Session => session_revision < revision,
         }
     }
@@ -183,6 +196,8 @@ fn session_revisions(history: &History, ranking: &Ranking) -> Vec<i64> {
     let process_of = |i: u32| history.operations[i as usize].process.0 as usize;
     let mut answered: Vec<(u32, i64)> =
         ranking.ranked.iter().map(|ranked| (ranked.operation, ranked.revision)).collect();
+    // `ranked` is sorted by revision. Sort it by position, as `unknown` is, so that one walk
+    // through both lists meets each operation after all earlier operations of its process.
     answered.sort_unstable();
     let mut answered = answered.into_iter().peekable();
     let mut highest_by_process = vec![0; history.processes.len()];
@@ -227,8 +242,8 @@ fn seen_changes(history: &History) -> SeenChanges {
     seen
 }
 
-/// Each pair that a read returned shows the put that last modified it, if that revision was
-/// recorded.
+/// Adds the puts that a read shows. Each pair has a key, its value, and in `modified` the revision
+/// of the put that wrote this value. Revisions start at 1, so 0 means that none was recorded.
 fn add_last_writes(seen: &mut SeenChanges, pairs: &[KeyValue]) {
     for pair in pairs.iter().filter(|pair| pair.modified > 0) {
         let change = SeenChange { key: pair.key, value: Some(pair.value) };
@@ -280,7 +295,7 @@ pub(super) fn attached_leases(operation: &Operation) -> Vec<i64> {
     leases
 }
 
-/// The steps that a transaction of unknown outcome may have executed.
+/// The steps that a transaction may have executed. Without a reply, either branch may have run.
 fn both_branches(txn: &Txn) -> impl Iterator<Item = &TxnOp> {
     txn.then.iter().chain(&txn.otherwise)
 }

@@ -22,10 +22,11 @@ use crate::sort;
 /// The distinct contents that reads show are *generations*, numbered from 1 by size. Generation 0
 /// is the empty set.
 struct Element {
+    /// The position in the history of the operation that adds it.
     add: u32,
     /// The first generation that contains the element; `None` if no read shows it.
     generation: Option<u32>,
-    /// The last read that was found to show the element.
+    /// The last read that was found to show the element. It detects a read that lists it twice.
     last_read: Option<u32>,
 }
 
@@ -37,13 +38,14 @@ struct Read<'a> {
     members: &'a [Value],
 }
 
-/// Places the operations `part` of one set in one block.
+/// Places the operations of one set, whose positions in the history are `part`, in one block.
 pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplaced> {
     let (mut elements, mut reads) = collect(history, part)?;
+    // The set only grows, so a read with fewer members took effect earlier.
     sort::by_key(&mut reads, |read| read.members.len() as i64);
 
-    // Each generation has two positions: one for the adds that create it, and the next for its
-    // reads.
+    // Generation g has two positions in the block: 2g for the adds that create it, and 2g + 1 for
+    // the reads that show it.
     let mut members = Vec::with_capacity(part.len());
     let mut generation = 0;
     let mut shown_so_far = 0;
@@ -55,23 +57,26 @@ pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplac
             generation += 1;
         }
         shown_so_far += new_elements;
-        // Every member of this read is now counted in `shown_so_far`, so the read is complete
-        // exactly if the two numbers agree. The previous read passed the same test, so it has the
-        // missing member, and the two reads together are the evidence.
+        // `shown_so_far` counts the distinct elements of this read and all earlier reads. If this
+        // read has fewer, it lacks an element that an earlier read showed.
         let lacks_an_earlier_member = read.members.len() != shown_so_far;
         if lacks_an_earlier_member {
+            // The previous read passed the same test, so it has the missing element. The two reads
+            // contradict each other, and are the evidence.
             let operations = previous_read.into_iter().chain([read.operation]).collect();
             return Err(Unplaced::among(operations));
         }
         previous_read = Some(read.operation);
         members.push(Member { operation: read.operation, block: 0, position: 2 * generation + 1 });
     }
+    // The order of the hash table does not matter, because `blocks` sorts the members.
     for element in elements.values() {
         let created = match element.generation {
             Some(created) => created,
-            // This add may never have taken effect.
+            // No read shows the element, and the add's outcome is unknown. It may never have taken
+            // effect, so the order can leave it out.
             None if history.operations[element.add as usize].is_unknown() => continue,
-            // No read shows the element, so it was added after all of them.
+            // The add succeeded, but no read shows the element. So it follows all reads.
             None => generation + 1,
         };
         members.push(Member { operation: element.add, block: 0, position: 2 * created });
@@ -79,7 +84,8 @@ pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplac
     Ok(Placement { members, blocks: 1 })
 }
 
-/// Finds the added elements and the reads, or the reason why this algorithm does not apply.
+/// Finds the added elements and the reads. If this algorithm does not apply, it *declines* with the
+/// reason, and a slower algorithm decides.
 fn collect<'a>(history: &'a History, part: &[u32]) -> Result<(Elements, Vec<Read<'a>>), Unplaced> {
     let mut elements = Elements::default();
     let mut reads = Vec::new();
