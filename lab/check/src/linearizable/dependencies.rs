@@ -5,9 +5,8 @@
 //! [`transactions`](crate::transactions) has that algorithm. This file runs it as a first attempt.
 //! If it does not decide, the caller runs the general [`search`](super::search) over all orders.
 //!
-//! The attempt has a fixed number of steps of its own, so that the search still gets a turn. It
-//! does not see the caller's budget, so neither the caller's deadline nor its memory limit stops
-//! it.
+//! The attempt has a fixed number of steps of its own, so that the search still gets a turn. The
+//! caller's other limits apply to it, such as the deadline.
 
 use crate::budget::Budget;
 use crate::history::History;
@@ -19,19 +18,43 @@ use crate::verdict::{Level, Verdict};
 const STEPS_MAX: u64 = 50_000_000;
 
 /// Judges transactions over lists and registers. Returns `None` if their dependencies do not
-/// decide: the reads leave the order of some writes open, or the steps run out.
+/// decide: the reads leave the order of some writes open, or the budget runs out.
 ///
 /// `part` has the positions of the operations to judge. For other models it may be those of one
 /// key, but here it must be the whole history, because a `Judge` always checks all transactions.
-pub(super) fn judge(history: &History, part: &[u32]) -> Option<Verdict> {
+pub(super) fn judge(history: &History, part: &[u32], budget: &Budget<'_>) -> Option<Verdict> {
     debug_assert_eq!(
         part.len(),
         history.operations.len(),
         "transactions span keys, so nothing is judged in parts"
     );
-    let budget = Budget { steps_max: STEPS_MAX, ..Budget::default() };
+    let budget = Budget { steps_max: STEPS_MAX, ..*budget };
     match Judge::new(history, &budget).level(Level::Linearizable) {
         Verdict::Unknown(_) => None,
         decided => Some(decided),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::formats::{Options, read_all};
+
+    #[test]
+    fn the_callers_deadline_stops_the_attempt() {
+        let mut text = String::new();
+        for i in 0..10_000 {
+            let times = format!(r#""start":{},"end":{}"#, 2 * i, 2 * i + 1);
+            let accesses = format!(r#"["w",{},{i}],["w",{},{i}]"#, i % 7, (i + 1) % 7);
+            text += &format!(r#"{{"process":{},"f":"txn","value":[{accesses}],{times}}}"#, i % 5);
+            text.push('\n');
+        }
+        let history = read_all(text.as_bytes(), "test", &Options::default()).unwrap().remove(0);
+        let all: Vec<u32> = (0..10_000).collect();
+        assert!(judge(&history, &all, &Budget::default()).is_some());
+        let expired = Budget { deadline: Some(Duration::ZERO), ..Budget::default() };
+        assert!(judge(&history, &all, &expired).is_none());
     }
 }

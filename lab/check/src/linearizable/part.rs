@@ -42,8 +42,9 @@ pub fn check_part(history: &History, part: &[u32], budget: &Budget<'_>) -> (Verd
         Shortcut::Declined(why) => why,
     };
     let mut verdict = search_part(history, part, budget);
-    // The search knows only where it got stuck. A known pattern, such as a stale read, says more.
-    // For the shortcuts of registers, texts and sets, `evidence` looks for those patterns.
+    // The search knows only where it got stuck. If the violation fits a known pattern, such as a
+    // stale read, that pattern explains it better. The shortcuts need no such step here, because
+    // the module `evidence` looks for the same patterns when it builds their evidence.
     if let Verdict::Violated(evidence) = &mut verdict
         && let Some(described) = sentence::describe(history, &evidence.operations, part)
     {
@@ -69,12 +70,14 @@ fn try_shortcut(history: &History, part: &[u32], budget: &Budget<'_>) -> Shortcu
         ModelKind::Queue | ModelKind::Bag | ModelKind::Stack | ModelKind::PriorityQueue => {
             by_distinct_elements(history, part, containers::judge)
         }
+        // The same algorithm also checks sequential consistency. `Binds::RealTime` selects
+        // linearizability: the order of the revisions must agree with real time.
         ModelKind::Etcd => match revisions::check(history, part, Binds::RealTime, budget) {
             Some(verdict) => Shortcut::Decided(verdict, "revision-order"),
             None => Shortcut::Declined("replies carry no revisions"),
         },
         ModelKind::ListAppend | ModelKind::TxnRegister => {
-            match dependencies::judge(history, part) {
+            match dependencies::judge(history, part, budget) {
                 Some(verdict) => Shortcut::Decided(verdict, "dependencies"),
                 None => Shortcut::Declined("the reads do not determine the order of some writes"),
             }
@@ -114,6 +117,8 @@ fn by_blocks(
                 Err(conflict) => Verdict::Violated(evidence::of_conflict(history, part, &conflict)),
             }
         }
+        // The replies contradict one another before any blocks are ordered, as when a read returns
+        // a value that nobody wrote.
         Err(Unplaced::Impossible(impossible)) => {
             Verdict::Violated(evidence::of_contradiction(history, part, impossible))
         }
