@@ -8,8 +8,12 @@
 //! proof is a path from `v` to that read. The path may use other derived edges, which need proofs
 //! too, and so on down to program order and reads-from.
 //!
-//! The proof of an edge uses only edges that were derived before it, so no proof is circular. Each
-//! path is found by Dijkstra's algorithm, in `O(e log e)` for e edges. This step is our own.
+//! The other kind of derived edge, `r -> v`, leads from a read to a write that overwrites the value
+//! which the read returned. Its proof is a path from the write of that value to `v`.
+//!
+//! Derived edges are *numbered* in the order in which they were derived. The proof of an edge uses
+//! only edges with lower numbers, so no proof is circular. Each path is found by Dijkstra's
+//! algorithm, in `O(e log e)` for e edges. This step is our own.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -37,13 +41,16 @@ const DERIVED_COST: u32 = 5;
 struct Unfolding<'a> {
     reads_from: &'a ReadsFrom,
     readers: &'a Readers,
+    /// The derived edges.
     extra: &'a Extra,
+    /// The operations and reads-from edges that the checked consistency level considers. A proof
+    /// must stay within them, as the saturation did.
     view: View<'a>,
     /// How many operations all searches have visited.
     visits: usize,
     /// The numbers of the derived edges that any step has used.
     used: HashSet<usize, foldhash::fast::FixedState>,
-    /// Those of `used` that have no proof yet.
+    /// The edges in `used` that have no proof yet.
     unproven: Vec<usize>,
 }
 
@@ -89,6 +96,10 @@ pub(crate) fn unfold(
             BadPattern::of(cycle_name, steps.collect())
         }
         &Ending::LateInitialRead { read, write } => {
+            // A read returned the initial value, although a write of its key comes before it. The
+            // cycle is the path from the write to the read, and one step back, because the write
+            // overwrites the initial value.
+            //
             // This path is not the proof of a derived edge, so it may use all derived edges.
             let all_edges = saturation.extra.edges().len();
             // The path exists, but is left out if finding it takes more than `VISITS_MAX`.
@@ -97,6 +108,7 @@ pub(crate) fn unfold(
             BadPattern::of(late_read_name, steps)
         }
     };
+    // A proof may use further derived edges, which then join `unproven`.
     while let Some(number) = unfolding.unproven.pop() {
         unfolding.prove(number, &mut pattern);
     }
@@ -104,7 +116,7 @@ pub(crate) fn unfold(
 }
 
 /// Whether an edge leads from a read to a write that overwrites its value. Every other derived edge
-/// orders two writes.
+/// orders two writes. `because` is the read that forced the edge.
 fn starts_at_its_read(edge: Derived) -> bool {
     edge.before == edge.because
 }
@@ -117,7 +129,8 @@ impl Unfolding<'_> {
         let read = edge.because;
         pattern.add(&[edge.before, edge.after, read]);
         if starts_at_its_read(edge) {
-            // The write comes after the read's source. For the initial value that needs no proof.
+            // Prove that the overwriting write comes after `source`, the write that the read saw. A
+            // read of the initial value has no source, and every write overwrites that value.
             if let Some(source) = self.reads_from.source_write(read) {
                 pattern.justify(self.path(source, edge.after, number).unwrap_or_default());
             }
@@ -137,15 +150,17 @@ impl Unfolding<'_> {
         if starts_at_its_read(edge) { Why::Overwrites } else { Why::WriteOrder }
     }
 
-    /// The step between two neighbours of a cycle. It uses a derived edge only if it must. It
-    /// returns `None` only if no edge joins the two, which does not happen in a cycle that the
-    /// saturation found.
+    /// The step between two neighbours of a cycle. It prefers reads-from and program order, which
+    /// need no proof. It returns `None` only if no edge joins the two, which does not happen in a
+    /// cycle that the saturation found.
     fn direct_step(&mut self, before: Op, after: Op) -> Option<Step> {
         let reads_from = self.reads_from;
-        let is_same_session = reads_from.session_of(before) == reads_from.session_of(after);
+        // The operations of a session are numbered in program order.
+        let is_in_program_order =
+            reads_from.session_of(before) == reads_from.session_of(after) && before < after;
         let why = if self.view.source(reads_from, after) == Some(before) {
             Why::ReadsFrom
-        } else if is_same_session && before < after {
+        } else if is_in_program_order {
             Why::Session
         } else {
             // Of parallel edges take the oldest, whose proof can depend on the fewest others.
@@ -160,6 +175,7 @@ impl Unfolding<'_> {
     /// `edge_limit`. Returns `None` if there is none, or the visits are used up.
     fn path(&mut self, from: Op, to: Op, edge_limit: usize) -> Option<Vec<Step>> {
         let arrivals = self.search(from, to, edge_limit)?;
+        // Walk backwards from `to`, which has no arrival if the search did not reach it.
         let mut steps: Vec<Step> = Vec::new();
         let mut at = to;
         while at != from {
@@ -192,6 +208,7 @@ impl Unfolding<'_> {
             if op == to {
                 break;
             }
+            // The heap keeps the old entry of an operation to which a cheaper path was found.
             let is_superseded = arrivals[&op].cost < cost;
             if is_superseded {
                 continue;
@@ -212,6 +229,7 @@ impl Unfolding<'_> {
                 relax(next, cost, None);
             }
             for &reader in self.readers.of_write(op) {
+                // A view may contain a read without its reads-from edge.
                 if self.view.source(self.reads_from, reader).is_some() {
                     relax(reader, cost + READS_FROM_COST, None);
                 }

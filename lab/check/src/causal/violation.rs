@@ -1,9 +1,10 @@
 //! The form in which the causal and sequential checks report a violation.
 //!
-//! A *bad pattern* is a set of operations that a level forbids, usually a cycle of "must come
-//! before". Operations are numbered as in a [`ReadsFrom`](crate::reads_from::ReadsFrom).
-//! [`shrink`](crate::explain::shrink) reduces a pattern to the fewest operations, and translates it
-//! into evidence about the history.
+//! A *bad pattern* is a set of operations that a consistency level forbids, usually a cycle of
+//! "must come before". An `Op` counts the operations process by process, as in a
+//! [`ReadsFrom`](crate::reads_from::ReadsFrom), so it is not a position in the history.
+//! [`shrink`](crate::explain::shrink) removes the operations that the violation does not need, and
+//! translates the rest into evidence about the history.
 
 use crate::reads_from::Op;
 use crate::verdict::Why;
@@ -24,10 +25,10 @@ pub(crate) struct BadPattern {
     pub(crate) pattern: &'static str,
     /// The steps of the contradiction. Empty if one operation is wrong by itself.
     pub(crate) steps: Vec<Step>,
-    /// Further steps, which prove the derived ones among `steps`. An order of two writes, for
-    /// example, is derived from a read that knew the first and returned the second.
+    /// Further steps, which prove those among `steps` that the history does not show directly. For
+    /// example, "x=1 is written before x=2" is proven by a process that read 1 and then 2.
     pub(crate) justification: Vec<Step>,
-    /// All operations that take part, ascending and distinct.
+    /// All operations that take part, ascending and distinct. Shrinking starts from them.
     pub(crate) operations: Vec<Op>,
 }
 

@@ -1,6 +1,9 @@
 //! The result of an algorithm that decides linearizability without a search.
 //!
-//! Operations are named by their positions in the history.
+//! A *linearization* is an order of the operations that respects real time and explains every
+//! reply. The general *search* tries such orders, which can take exponential time. The algorithms
+//! for queues, stacks and sets are much faster, but apply only to some histories, for example if no
+//! element is added twice. Operations are named by their positions in the history.
 
 /// Operations that contradict one another.
 pub(crate) struct Impossible {
@@ -17,9 +20,9 @@ impl Impossible {
         Impossible { operations, reason }
     }
 
-    /// A contradiction whose sentence is left to [`describe`](crate::explain::sentence::describe).
-    /// The operations are not sorted here, because `of_contradiction` sorts them when it builds the
-    /// evidence.
+    /// A contradiction without a sentence. Unlike `new`, this keeps the operations as they are
+    /// given. The report is the same, because the code that turns a contradiction into evidence
+    /// always sorts the operations and removes duplicates.
     pub(crate) fn among(operations: Vec<u32>) -> Impossible {
         Impossible { operations, reason: String::new() }
     }
@@ -27,7 +30,8 @@ impl Impossible {
 
 /// What an algorithm found out about the operations of one object.
 pub(crate) enum Checked {
-    /// There is a linearization. The order is empty if the algorithm does not build one.
+    /// There is a linearization, and these are its operations in order. The list is empty if the
+    /// algorithm proves that one exists without building it.
     Order(Vec<u32>),
     /// There is no linearization.
     Impossible(Impossible),

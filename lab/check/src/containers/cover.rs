@@ -25,6 +25,7 @@ impl Cover {
         let mut merged: Vec<Interval> = Vec::new();
         for interval in intervals {
             match merged.last_mut() {
+                // Intervals that only touch stay apart, because their shared moment is free.
                 Some(last) if interval.start < last.end => last.end = last.end.max(interval.end),
                 _ => merged.push(interval),
             }
@@ -34,6 +35,8 @@ impl Cover {
 
     /// The first free moment at or after `time`.
     pub(crate) fn first_free_from(&self, time: Time) -> Time {
+        // The merged intervals are disjoint, so only the last one that starts before `time` can
+        // cover it. The end of that interval is free.
         let started = self.merged.partition_point(|interval| interval.start < time);
         match self.merged[..started].last() {
             Some(interval) if time < interval.end => interval.end,
@@ -61,7 +64,8 @@ pub(super) fn covering_chain<'a>(
     let mut chain = Vec::new();
     let mut first_uncovered = window.start;
     loop {
-        // Of the stays that cover this moment, the one that ends last leaves the least to cover.
+        // Of the stays that cover `first_uncovered`, the one that ends last leaves the least to
+        // cover. The others end no later, so they are of no use in later rounds either.
         let mut longest = None;
         let mut longest_end = first_uncovered;
         while let Some((stay, element)) = by_start.next_if(|(stay, _)| stay.start < first_uncovered)
@@ -71,7 +75,7 @@ pub(super) fn covering_chain<'a>(
                 longest_end = stay.end;
             }
         }
-        // If no stay covers this moment, the moment is free.
+        // If no stay covers `first_uncovered`, that moment is free, and there is no chain.
         chain.push(longest?);
         first_uncovered = longest_end;
         // A stay does not cover its own end, so it must reach beyond the end of the window.
@@ -82,7 +86,8 @@ pub(super) fn covering_chain<'a>(
 }
 
 /// The union of open intervals that are added one by one. It tracks only some moments, which are
-/// chosen in advance.
+/// chosen in advance. The start of each window that will be queried and the end of each stay are
+/// enough, because the first free moment of a window is one of these.
 ///
 /// It is a union-find structure in which each covered moment points to a later moment. A moment is
 /// covered only once, so all additions together take O(n log n), however much they overlap.

@@ -1,9 +1,12 @@
 //! Counts the stays that cover each moment, while elements are removed one by one.
 //!
-//! An element's *stay* is the open interval in which it was certainly in the container: from the
-//! end of its put to the start of its take. `stack_order` asks for a *free* moment, one with a
-//! count of 0, after each removal. If there is a free moment between two stays, the end of a stay
-//! is free too. So only the moments at which stays start or end are tracked.
+//! An element's *stay* is the open interval in which it was certainly on a stack: from the end of
+//! its put (push) to the start of its take (pop). After each removal, the check of stacks asks for
+//! a *free* moment, one with a count of 0, because the stays before and after such a moment can be
+//! ordered separately. For example, without (1, 9), the stays (2, 4) and (6, 8) leave 4 to 6 free.
+//!
+//! Such a gap always begins at the end of a stay. So it is enough to track the moments at which
+//! stays start or end.
 //!
 //! The counts are in a segment tree with range addition and range minimum. A removal and a query
 //! each take O(log n).
@@ -76,11 +79,12 @@ impl CoverCounts {
         let mut low = self.leaves + inside.start;
         let mut high = self.leaves + inside.end;
         let first_leaf = low;
-        // The stay may contain no tracked moment, and `high` then equals `low`.
+        // If the stay contains no tracked moment, `high` equals `low`, and no count changes. The
+        // `max` then keeps `last_leaf` from falling before `first_leaf`.
         let last_leaf = (high - 1).max(low);
-        // Climb from both ends of `low..high`. An odd `low` is a right child, and an odd `high`
-        // follows a left child. The sibling of that child is out of range, so the child gets the
-        // amount instead of its parent.
+        // Add the amount to the few subtrees that make up `low..high`, one level in each round. Two
+        // siblings in the range are left to their parent. A node whose sibling is outside gets the
+        // amount itself: `low` if it is a right child (odd), and `high - 1` if it is a left child.
         while low < high {
             if low % 2 == 1 {
                 self.add_to_node(low, amount);
@@ -93,7 +97,8 @@ impl CoverCounts {
             low /= 2;
             high /= 2;
         }
-        // The parent of each changed node is an ancestor of one of these two leaves.
+        // `least` is now out of date above the changed nodes. They all lie along the two edges of
+        // the range, so their ancestors are also ancestors of its first or last leaf.
         self.update_ancestors(first_leaf);
         self.update_ancestors(last_leaf);
     }
@@ -111,8 +116,9 @@ impl CoverCounts {
         }
     }
 
-    /// The index of the first free moment in `wanted` that is below `node`. That node has the
-    /// moments `span`, and `inherited` is the sum of `added` over its ancestors.
+    /// The index of the first free moment in `wanted` within the subtree of `node`. `span` has the
+    /// indexes of the subtree's moments. `inherited` is the sum of `added` over the ancestors of
+    /// `node`.
     fn first_free_below(
         &self,
         node: usize,
@@ -121,7 +127,8 @@ impl CoverCounts {
         inherited: i32,
     ) -> Option<usize> {
         let is_outside = span.end <= wanted.start || wanted.end <= span.start;
-        if is_outside || self.least[node] + inherited > 0 {
+        let is_all_covered = self.least[node] + inherited > 0;
+        if is_outside || is_all_covered {
             return None;
         }
         if node >= self.leaves {

@@ -6,7 +6,8 @@
 //! would pass although 1 was enqueued before 2.
 //!
 //! `queue` has the rest of the algorithm. It orders *items*: the elements, and the takes that found
-//! nothing.
+//! nothing. It needs two facts from this file. One is the *successor* of an item, which its drain
+//! took next. The other is the earliest moment at which a drain can have found the queue empty.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -30,7 +31,9 @@ pub(super) struct Drains {
 impl Drains {
     /// Finds the drains among the answered takes of a queue.
     pub(super) fn of(history: &History, queue: &Container) -> Drains {
-        // Each take, with the earliest moment at which it can take effect by itself.
+        // Each take, with the earliest moment at which it can take effect by itself. For the take
+        // of an element, that is after the invocation of both the take and the element's enqueue.
+        // So the takes of one drain can have different moments, although they share their times.
         let mut takes: Vec<(u32, Time)> = Vec::new();
         for element in &queue.elements {
             if let Some(take) = element.take {
@@ -69,7 +72,7 @@ impl Drains {
     }
 
     /// For each item, the index of the item that its drain took next, or [`NO_SUCCESSOR`]. The list
-    /// is empty if there are no drains.
+    /// is empty if no take has a successor, which saves the work in a history without drains.
     pub(super) fn successors(&self, items: &[Item]) -> Vec<u32> {
         if self.next_take.is_empty() {
             return Vec::new();
@@ -100,6 +103,8 @@ impl Drains {
                 continue;
             }
             let successor = &items[successor as usize];
+            // The simplest evidence is a pair of neighbours in a drain that were certainly enqueued
+            // in the opposite order.
             if successor.put_time.precedes(item.put_time) {
                 let reason = format!(
                     "{} was drained before {}, which went in first",
@@ -111,7 +116,9 @@ impl Drains {
             }
             drained.extend(item.operations());
         }
-        // No two neighbours show the violation, so cite every element that a drain took.
+        // No two neighbours show the violation, so cite every element that a drain took. The loop
+        // has collected them all, because even the last has a successor: the take that found
+        // nothing.
         let reason = "elements were drained in another order than they went in";
         Checked::impossible(drained, reason.to_string())
     }

@@ -7,11 +7,13 @@
 use super::interval::Interval;
 use crate::history::{Time, Value};
 
-/// The `take_time` of a leftover: it leaves after all takes, those of unknown outcome included.
+/// The `take_time` of a leftover. Treating a leftover as if it were taken after everything else
+/// lets the checks use the same rules for all elements.
 pub(super) const NEVER_TAKEN: Interval = Interval::at(Time::MAX);
 
-/// When a take of unknown outcome counts as complete: after all answered takes, and before
-/// [`NEVER_TAKEN`]. The element that it removed thus leaves before the leftovers that stay.
+/// When a take of unknown outcome counts as complete. Such a take timed out, so it may take effect
+/// arbitrarily late. But this time is still before [`NEVER_TAKEN`]: an element that the take
+/// removed must leave before the leftovers that stay, and cannot wait behind them in a queue.
 const UNKNOWN_TAKE_END: Time = Time::MAX - 1;
 
 /// A value that was in the container.
@@ -19,7 +21,7 @@ const UNKNOWN_TAKE_END: Time = Time::MAX - 1;
 pub(super) struct Element {
     pub(super) value: Value,
     pub(super) put: u32,
-    /// `None` for a *leftover*: an element that no take returned.
+    /// `None` for a leftover, unless `assign_unknown_take` has given it a take.
     pub(super) take: Option<u32>,
     /// When the put can have taken effect.
     pub(super) put_time: Interval,
@@ -29,7 +31,7 @@ pub(super) struct Element {
 
 impl Element {
     /// The open interval in which the element was certainly in the container. There is none if its
-    /// put and its take overlap.
+    /// put and its take overlap, because both can then take effect at one moment.
     pub(super) fn stay(&self) -> Option<Interval> {
         if !self.put_time.precedes(self.take_time) {
             return None;
@@ -46,7 +48,8 @@ impl Element {
         std::iter::once(self.put).chain(self.take)
     }
 
-    /// Assumes that this leftover was removed by `take`, whose outcome is unknown.
+    /// Assumes that this leftover was removed by `take`, whose outcome is unknown, and which was
+    /// invoked at `invoked`. The element then counts as taken, and is no longer a leftover.
     pub(super) fn assign_unknown_take(&mut self, take: u32, invoked: Time) {
         self.take = Some(take);
         // The take cannot take effect before the put does.
@@ -63,6 +66,8 @@ pub(super) fn operations_of(elements: &[&Element]) -> Vec<u32> {
 /// Everything that happened to one container.
 #[derive(Default)]
 pub(super) struct Container {
+    /// The values that were certainly put. A put of unknown outcome counts only if a take returned
+    /// its value.
     pub(super) elements: Vec<Element>,
     /// The takes that found the container empty, in order of invocation.
     pub(super) empty_takes: Vec<u32>,

@@ -24,17 +24,21 @@ struct Pair {
 
 type Pairs = HashMap<Value, Pair, FixedState>;
 
-/// Gathers the operations `part`. The error is the result of the whole check: a violation, or the
-/// reason why the algorithms for containers do not apply.
+/// Builds a container from its operations. `part` has their positions in the history, in order of
+/// invocation. The error is the result of the whole check: a violation, or the reason why the
+/// algorithms for containers do not apply.
 pub(super) fn container(history: &History, part: &[u32]) -> Result<Container, Checked> {
     // Typically half of the operations are puts.
     let mut pairs = Pairs::with_capacity_and_hasher(part.len() / 2 + 1, FixedState::default());
     let mut container = Container::default();
     for &i in part {
         let operation = &history.operations[i as usize];
+        // The history records every put as `Enqueue` and every take as `Dequeue`, even for a stack.
         match (&operation.call, &operation.outcome) {
+            // A failed operation certainly had no effect.
             (_, Outcome::Failed) => {}
-            // A take that returns nil could have found this element, or nothing.
+            // A reply of nil means that the container was empty. If nil is an element too, that
+            // reply is ambiguous.
             (Call::Enqueue(Value::NIL), _) => return Err(Checked::Declined("nil was put in")),
             (Call::Enqueue(value), _) => {
                 let earlier = pairs.insert(*value, Pair { put: i, take: None });
@@ -46,6 +50,7 @@ pub(super) fn container(history: &History, part: &[u32]) -> Result<Container, Ch
             (Call::Dequeue, Outcome::Ok(Reply::Value(Value::NIL))) => container.empty_takes.push(i),
             // `match_takes` handles these below.
             (Call::Dequeue, Outcome::Ok(Reply::Value(_))) => {}
+            // The reply is a list of values, but the algorithms need one take for each element.
             (Call::Dequeue, _) => {
                 return Err(Checked::Declined("several elements were taken at once"));
             }
@@ -92,7 +97,8 @@ fn elements(history: &History, part: &[u32], pairs: &Pairs) -> Vec<Element> {
             continue;
         }
         let take = pairs[&value].take;
-        // This put may never have taken effect, and its element could only block others.
+        // Nothing shows that this put of unknown outcome took effect, so assume that it did not.
+        // That rules out no valid order, because an extra element could only block other takes.
         if put.is_unknown() && take.is_none() {
             continue;
         }
@@ -104,8 +110,9 @@ fn elements(history: &History, part: &[u32], pairs: &Pairs) -> Vec<Element> {
             take_time.start = take_time.start.max(put_time.start);
             put_time.end = put_time.end.min(take_time.end);
         }
-        // A put of unknown outcome has no end of its own, but is kept only with a take, which has
-        // just given it one. The checks rely on that when they add 1 to the end of a put.
+        // A put of unknown outcome completes at `NEVER`, the greatest time. It gets here only with
+        // a take, so its end was just lowered to the end of that take. The checks can therefore add
+        // 1 to the end of any put without overflow.
         debug_assert!(put_time.end < NEVER, "an element that did not surely go in came out");
         elements.push(Element { value, put: i, take, put_time, take_time });
     }

@@ -5,7 +5,8 @@
 
 use std::ops::Range;
 
-/// The number at an index that holds nothing. It is less than every other number.
+/// The number at an index that holds nothing. It is less than every other number, so it never
+/// changes a maximum. It also fills the leaves beyond the end of the array.
 pub(super) const ABSENT: i64 = i64::MIN;
 
 /// A complete binary tree whose leaves are the numbers. Each inner node has the maximum below it.
@@ -24,6 +25,7 @@ impl MaxTree {
         for (index, number) in numbers.enumerate() {
             tree.nodes[tree.leaves + index] = number;
         }
+        // Go backwards, so that each node is computed after its children.
         for node in (1..tree.leaves).rev() {
             tree.update(node);
         }
@@ -54,9 +56,9 @@ impl MaxTree {
         let mut low = self.leaves + range.start;
         let mut high = self.leaves + range.end;
         let mut greatest = ABSENT;
-        // Climb from both ends of `low..high`. An odd `low` is a right child, and an odd `high`
-        // follows a left child. The sibling of that child is out of range, so the child counts
-        // instead of its parent.
+        // Visit the few subtrees that make up `low..high`, one level in each round. Two siblings in
+        // the range are left to their parent. A node whose sibling is outside counts by itself:
+        // `low` if it is a right child (odd), and `high - 1` if it is a left child.
         while low < high {
             if low % 2 == 1 {
                 greatest = greatest.max(self.nodes[low]);
@@ -74,6 +76,7 @@ impl MaxTree {
 
     /// The first index in `range` whose number is at least `limit`.
     pub(super) fn first_at_least(&self, range: Range<usize>, limit: i64) -> Option<usize> {
+        // An empty range may start beyond the last leaf, where the walk below cannot begin.
         if range.is_empty() {
             return None;
         }
@@ -85,7 +88,8 @@ impl MaxTree {
             while node % 2 == 1 {
                 node /= 2;
             }
-            // Only the last node of a level has right children all the way up, and past the root.
+            // The root is odd too, so a climb from the right edge of the tree passes it and ends at
+            // 0. No subtree is left to the right then.
             if node == 0 {
                 return None;
             }

@@ -5,10 +5,10 @@
 //! element can be taken only at a moment that is *free*, which means that no stay of a lesser
 //! element covers it. For example, if 1 stays from time 1 to 8, a take from 4 to 5 cannot return 2.
 //!
-//! That condition is also sufficient, by the "decrease and conquer" of [`containers`](super). The
-//! greatest element blocks no other. If its take has a moment that no other stay covers, the queue
-//! can be empty of all others then, so the history is linearizable exactly if it is without that
-//! element. The same holds for the next greatest, and so on.
+//! That condition is also sufficient. The greatest element blocks no other. If its take has a
+//! moment that no other stay covers, the queue can be empty of all others then. So the history is
+//! linearizable exactly if the history without that element is. The same holds for the next
+//! greatest, and so on ([`containers`](super) names the sources).
 //!
 //! The code goes the other way, from the least element up, because stays are easier to add than to
 //! remove. It takes O(n log n), and builds no linearization.
@@ -21,14 +21,16 @@ use super::sentences::{DEPENDS_ON_UNKNOWN_TAKES, not_empty, values_in_turn};
 use crate::explain::words;
 use crate::history::{History, Time};
 
-/// Checks a priority queue. It declines if the verdict depends on takes of unknown outcome.
+/// Checks a priority queue. It *declines*, which leaves the decision to the caller, if the verdict
+/// depends on what the takes of unknown outcome removed.
 pub(super) fn judge(history: &History, queue: &Container) -> Checked {
     let mut by_value: Vec<&Element> = queue.elements.iter().collect();
     by_value.sort_by_key(|element| history.value(element.value));
     let mut cover = GrowingCover::over(moments_to_track(history, queue));
 
     for (rank, element) in by_value.iter().enumerate() {
-        // The cover has the stays of exactly the lesser elements.
+        // The cover is the union of the stays that were added so far, which are exactly those of
+        // the lesser elements. The element's own stay must therefore be added after this test.
         if let Some(take) = element.take
             && !cover.has_free_moment(element.take_time)
         {
@@ -57,11 +59,13 @@ pub(super) fn judge(history: &History, queue: &Container) -> Checked {
         operations.push(take);
         return Checked::impossible(operations, not_empty(history, take, &chain));
     }
+    // The history is linearizable. The order is empty, because this check builds none.
     Checked::Order(Vec::new())
 }
 
-/// Both ends of all stays, and the starts of all takes. The first free moment of a take is its own
-/// start or the end of a stay, so no other moment needs to be tracked.
+/// The only moments that the cover needs to track: the ends of all puts, and the starts of all
+/// takes. They include the first free moment of every take, which is its own start or the end of a
+/// stay. A stay runs from the end of a put to the start of a take.
 fn moments_to_track(history: &History, queue: &Container) -> Vec<Time> {
     let mut moments = Vec::with_capacity(2 * queue.elements.len() + queue.empty_takes.len());
     for element in &queue.elements {
@@ -91,8 +95,9 @@ fn blockers<'a>(
     if !queue.unknown_takes.is_empty() {
         return None;
     }
-    // Without such takes, an element that no take returned stays for ever, and is evidence too. The
-    // caller found no free moment among the stays of all candidates, so this chain exists.
+    // With no take of unknown outcome, an element that no take returned stays for ever, and is
+    // evidence too. The caller found no free moment among the stays of all candidates, so this
+    // chain exists.
     Some(covering_chain(candidates, window).unwrap_or_default())
 }
 

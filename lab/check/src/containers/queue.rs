@@ -6,9 +6,10 @@
 //! sources.
 //!
 //! 1. A *leftover*, an element that no take returned, must be behind all taken elements. If it is
-//!    not, an *unknown take*, one of unknown outcome, must have removed it before the first element
-//!    behind it was taken. These deadlines grow along the queue, so the k-th leftover gets the k-th
-//!    unknown take.
+//!    not, it was *overtaken*, and an *unknown take*, one of unknown outcome, must have removed it.
+//!    Its *deadline* for that is the first completed take of an element behind it. A later leftover
+//!    has fewer elements behind it, and so no earlier deadline. It is therefore best to give the
+//!    k-th leftover the k-th unknown take.
 //! 2. An *empty take*, one that found nothing, needs a moment outside the *stays*: the times in
 //!    which elements were certainly inside. It gets the earliest such moment, which needs the
 //!    fewest leftovers to be removed.
@@ -31,13 +32,15 @@ use crate::sort;
 
 /// Checks a queue, ordered or not.
 pub(super) fn judge(history: &History, mut container: Container) -> Checked {
+    // An element is certainly inside from the end of its put. In this order, the leftovers that
+    // must be gone by any given moment are a prefix of all leftovers.
     sort::by_key(&mut container.elements, |element| element.put_time.end);
     let mut queue = Queue { history, leftovers: container.leftovers(), container };
     let is_ordered = history.model == ModelKind::Queue;
 
     // How many leftovers, from the front, unknown takes must have removed.
     let mut removed = 0;
-    // Without unknown takes, step 3 finds an overtaken leftover like any other overtaking.
+    // Step 1. Without unknown takes, step 3 finds an overtaken leftover like any other overtaking.
     if is_ordered && !queue.container.unknown_takes.is_empty() {
         match queue.count_overtaken_leftovers() {
             Ok(count) => removed = count,
@@ -45,6 +48,7 @@ pub(super) fn judge(history: &History, mut container: Container) -> Checked {
         }
     }
 
+    // Step 2.
     let cover = queue.certain_stays();
     let drains = Drains::of(history, &queue.container);
     let mut empty_items = Vec::with_capacity(queue.container.empty_takes.len());
@@ -66,7 +70,8 @@ pub(super) fn judge(history: &History, mut container: Container) -> Checked {
         return Checked::Order(Vec::new());
     }
 
-    // The other leftovers can stay, because an unknown take need not have taken effect.
+    // Step 3. Only the leftovers that steps 1 and 2 need gone are removed. The others can stay,
+    // because an unknown take need not have taken effect.
     queue.remove_leftovers(removed);
     let mut items: Vec<Item> = queue.container.elements.iter().map(Item::of).collect();
     items.append(&mut empty_items);
@@ -142,8 +147,8 @@ impl Queue<'_> {
         Ok(self.leftovers.len())
     }
 
-    /// The stays that hold whatever the unknown takes did. An unknown take may end the stay of any
-    /// leftover, so leftovers count only if there is no unknown take.
+    /// The union of the stays that are certain, no matter what the unknown takes did. An unknown
+    /// take may end the stay of any leftover, so leftovers count only if there is no unknown take.
     fn certain_stays(&self) -> Cover {
         let leftovers_stay = self.container.unknown_takes.is_empty();
         let elements = self.container.elements.iter();
@@ -158,9 +163,10 @@ impl Queue<'_> {
         let mut moment = cover.first_free_from(window.start);
         while moment <= window.end {
             if unknown_takes.is_empty() {
-                // The cover includes the leftovers.
+                // The cover then includes the stays of the leftovers, so none is inside.
                 return Some(EmptyMoment { moment, removed_leftovers: 0 });
             }
+            // Each leftover that is inside by now needs an unknown take of its own to remove it.
             let inside = self.leftovers_before(moment);
             if inside <= self.unknown_takes_until(moment) {
                 return Some(EmptyMoment { moment, removed_leftovers: inside });
@@ -209,6 +215,7 @@ impl Queue<'_> {
     /// it may start later than the call.
     fn never_empty(&self, take: u32, window: Interval) -> Checked {
         let call = Interval::of(&self.history.operations[take as usize]);
+        // The simplest evidence is a chain of elements whose stays cover the whole call.
         if let Some(chain) = self.chain_throughout(call) {
             let mut operations = operations_of(&chain);
             operations.push(take);
@@ -217,8 +224,9 @@ impl Queue<'_> {
 
         let mut operations = vec![take];
         let mut found_nothing = words::clause(self.history, take);
-        // The queue may have been empty early in a drain, before the drained elements were put. So
-        // those elements are part of the evidence.
+        // The window starts late only for a drain that returned elements which were put during the
+        // call. The queue may have been empty before those puts, so the drained elements are part
+        // of the evidence, and a chain needs to cover only the window.
         if window.start > call.start {
             operations.extend(operations_of(&self.drained_before(take)));
             found_nothing += " at the end of a drain";
@@ -233,18 +241,11 @@ impl Queue<'_> {
             }
         }
 
-        // At each moment that no taken element covers, the leftovers outnumber the unknown takes.
-        // So the evidence needs all three: the leftovers, the unknown takes, and the taken elements
-        // whose stays overlap the window. The sentence names the taken elements too, because the
+        // There is no chain, so the reason is a count: at each moment that no taken element covers,
+        // the leftovers outnumber the unknown takes. The evidence needs the leftovers, the unknown
+        // takes, and the taken elements. The sentence names the taken elements too, because the
         // unknown takes may be enough for the leftovers alone.
-        let mut inside = self.first_leftovers(self.leftovers_before(window.end));
-        for element in self.container.taken_elements() {
-            let Some(stay) = element.stay() else { continue };
-            if stay.start < window.end && window.start < stay.end {
-                inside.push(element);
-            }
-        }
-        inside.sort_by_key(|element| element.put_time.end);
+        let inside = self.inside_during(window);
         operations.extend(operations_of(&inside));
         operations.extend(&self.container.unknown_takes[..self.unknown_takes_until(window.end)]);
         let reason = format!(
@@ -255,7 +256,21 @@ impl Queue<'_> {
         Checked::impossible(operations, reason)
     }
 
-    /// Elements of which one was certainly in the queue at every moment of `window`.
+    /// The leftovers that were put before the end of `window`, and the taken elements whose stays
+    /// overlap it. They are sorted by the end of their put.
+    fn inside_during(&self, window: Interval) -> Vec<&Element> {
+        let mut inside = self.first_leftovers(self.leftovers_before(window.end));
+        for element in self.container.taken_elements() {
+            let Some(stay) = element.stay() else { continue };
+            if stay.start < window.end && window.start < stay.end {
+                inside.push(element);
+            }
+        }
+        inside.sort_by_key(|element| element.put_time.end);
+        inside
+    }
+
+    /// A *chain*: elements of which one was certainly in the queue at every moment of `window`.
     fn chain_throughout(&self, window: Interval) -> Option<Vec<&Element>> {
         let chain = covering_chain(&self.container.taken_elements(), window);
         // The stay of a leftover is evidence only if no unknown take can have ended it.
@@ -277,6 +292,9 @@ impl Queue<'_> {
     /// The violation of step 3: two elements that were taken in the opposite order of their puts.
     /// Returns `None` if there are no such two. The order within a drain is then to blame.
     fn find_overtaking(&self) -> Option<Checked> {
+        // Trying all pairs would take quadratic time. In order of put start, each element has at
+        // least the same elements ahead of it as the previous one, so one sweep collects them. If
+        // an element overtook any of them, it overtook the one whose take starts last.
         let mut by_put_start: Vec<&Element> = self.container.elements.iter().collect();
         sort::by_key(&mut by_put_start, |element| element.put_time.start);
         let mut by_put_end = self.container.elements.iter().peekable();

@@ -2,7 +2,8 @@
 //! an enqueue, and a *take* is a dequeue.
 //!
 //! An *item* is an element, or a take that found nothing. Such a take counts as an element that is
-//! put and taken at one moment. Item A must be ahead of item B in three cases:
+//! put and taken at one moment: all elements ahead of it must have left by then, and none behind it
+//! can have arrived, so the queue is empty. Item A must be ahead of item B in three cases:
 //! - the put of A completed before the put of B was invoked;
 //! - the take of A completed before the take of B was invoked;
 //! - one call, a *drain*, returned A and then B.
@@ -28,7 +29,10 @@ pub(super) struct Item {
     pub(super) put: Option<u32>,
     /// `None` for an element that was never taken.
     pub(super) take: Option<u32>,
+    /// When the put can have taken effect.
     pub(super) put_time: Interval,
+    /// When the take can have taken effect. For an element that was never taken, it is after all
+    /// other times, which puts the element behind all taken ones.
     pub(super) take_time: Interval,
 }
 
@@ -51,7 +55,8 @@ impl Item {
 
 /// A linearization of the items' operations, or `None` if the items have no order.
 ///
-/// `successors` has for each item the index of the item that its drain took next. It may be empty.
+/// `successors` has for each item the index of the item that its drain took next. An empty list
+/// means that no item has a successor.
 pub(super) fn linearize(items: &[Item], successors: &[u32]) -> Option<Vec<u32>> {
     let order = sort_topologically(items, successors)?;
     Some(interleave(items, &order))
@@ -90,7 +95,9 @@ struct Waiting {
 
 impl Waiting {
     fn new(items: usize, successors: &[u32]) -> Waiting {
-        // Every item waits for the sweep over the puts, and for the sweep over the takes.
+        // Every item starts with two obstacles: the sweep over the puts removes one, and the sweep
+        // over the takes the other. A successor in a drain has a third, until its predecessor is
+        // placed.
         let mut obstacles = vec![2; items];
         for &successor in successors {
             if successor != NO_SUCCESSOR {
@@ -109,7 +116,8 @@ impl Waiting {
     }
 }
 
-/// A sweep over one interval of each item: that of its put, or that of its take.
+/// A sweep over either the puts or the takes of all items. It *releases* an item, which removes one
+/// of its obstacles, once all items with a preceding interval are placed.
 struct Sweep<'a, F> {
     items: &'a [Item],
     interval_of: F,
@@ -136,6 +144,7 @@ impl<'a, F: Fn(&Item) -> Interval> Sweep<'a, F> {
         while is_placed[self.by_end[self.first_unplaced] as usize] {
             self.first_unplaced += 1;
         }
+        // If the unplaced interval that ends first does not precede an item, no unplaced one does.
         let ends_first = self.interval(self.by_end[self.first_unplaced]);
         while let Some(&item) = self.by_start.get(self.released)
             && !ends_first.precedes(self.interval(item))
@@ -167,6 +176,8 @@ fn interleave(items: &[Item], order: &[u32]) -> Vec<u32> {
     let mut pending_takes: VecDeque<(Time, u32)> = VecDeque::new();
     for &index in order {
         let item = &items[index as usize];
+        // Puts and takes both follow the order of the queue, so neither moment ever decreases. A
+        // take also waits for the put of its own element.
         put_moment = put_moment.max(item.put_time.start);
         take_moment = take_moment.max(put_moment).max(item.take_time.start);
         let Some(put) = item.put else {

@@ -6,7 +6,8 @@ use super::element::Element;
 use crate::explain::words;
 use crate::history::History;
 
-/// Why a stack or a priority queue cannot be decided without a guess or a search.
+/// Why the fast check of a stack or a priority queue gives up: the history would be a violation if
+/// an element that no take returned had stayed, but a take that timed out may have removed it.
 pub(super) const DEPENDS_ON_UNKNOWN_TAKES: &str =
     "a take of unknown outcome may have taken what never came out";
 
@@ -14,14 +15,16 @@ pub(super) const DEPENDS_ON_UNKNOWN_TAKES: &str =
 /// of the elements of `chain` was inside.
 pub(super) fn not_empty(history: &History, empty_take: u32, chain: &[&Element]) -> String {
     let found_nothing = words::clause(history, empty_take);
+    // A single element is explained with its put and its take, a longer chain only by its values.
     let [element] = chain else {
         let values = values_in_turn(history, chain);
         return format!("{found_nothing} although an element was always there: {values}");
     };
     let put = words::clause(history, element.put);
-    // Unlike in `out_of_turn`, this take has an answer in every sentence that is shown. A queue
-    // assigns its takes of unknown outcome only after it has checked the empty takes. For the other
-    // containers, a violation that rests on such an assignment is discarded.
+    // A check may assume that a take of unknown outcome removed an element, and store that take in
+    // `element.take`. `out_of_turn` must avoid citing such a take, but none is ever shown here. The
+    // check of queues assumes nothing until all takes that found nothing have passed. The other
+    // checks discard a violation that rests on an assumption.
     match element.take {
         Some(take) => {
             format!("{found_nothing} after {put} and before {}", words::clause(history, take))
@@ -31,7 +34,8 @@ pub(super) fn not_empty(history: &History, empty_take: u32, chain: &[&Element]) 
 }
 
 /// Says why `take` cannot have returned its element: `skipped` had to be taken first. `put_order`
-/// has both elements in the order in which they were put.
+/// has both elements in the order in which they were put: `skipped` is the first of them in a
+/// queue, and the second in a stack.
 pub(super) fn out_of_turn(
     history: &History,
     take: u32,

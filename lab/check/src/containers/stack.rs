@@ -26,16 +26,20 @@ use crate::explain::words;
 use crate::history::{History, Time};
 use crate::sort;
 
-/// Checks a stack. It declines if the verdict depends on pops of unknown outcome.
+/// Checks a stack. It *declines*, which leaves the decision to the caller, if the verdict depends
+/// on what the pops of unknown outcome removed.
 pub(super) fn judge(history: &History, stack: &Container) -> Checked {
     let mut staying: Vec<&Element> =
         stack.elements.iter().filter(|element| element.stay().is_some()).collect();
+    // `stack_order` needs the elements by the start of their stay, which is the end of their push.
     sort::by_key(&mut staying, |element| element.put_time.end);
     // An element that no pop returned is assumed to stay for ever. If a pop of unknown outcome may
     // have removed it, a violation that rests on its stay could be a false alarm.
     let has_doubtful_stays =
         !stack.unknown_takes.is_empty() && staying.iter().any(|element| !element.is_taken());
 
+    // Condition 1: each pop that found nothing gets its first *free* moment, one that no stay
+    // covers.
     let cover = Cover::of(staying.iter().filter_map(|element| element.stay()).collect());
     let mut empty_pops: Vec<(Time, u32)> = Vec::with_capacity(stack.empty_takes.len());
     for &pop in &stack.empty_takes {
@@ -61,12 +65,13 @@ pub(super) fn judge(history: &History, stack: &Container) -> Checked {
     }
     empty_pops.sort_unstable();
 
+    // Condition 2.
     match stack_order::nest(&staying) {
         // An order is valid even with doubtful stays, because a pop of unknown outcome need not
         // have taken effect.
         Ok(steps) => Checked::Order(linearize(stack, &staying, &steps, &empty_pops)),
-        // Unlike above, no evidence is sought among the popped elements alone. To decline is always
-        // safe, because the search then decides.
+        // The popped elements alone might prove this violation too, but unlike for condition 1 that
+        // is not tried. To decline is always safe, because the general search can still decide.
         Err(_) if has_doubtful_stays => Checked::Declined(DEPENDS_ON_UNKNOWN_TAKES),
         Err(period) => no_bottom(history, &period),
     }
@@ -99,6 +104,7 @@ fn linearize(
     let capacity = 2 * stack.elements.len() + empty_pops.len();
     let mut timeline = Timeline { operations: Vec::with_capacity(capacity), now: Time::MIN };
     let mut empty_pops = empty_pops.iter().copied().peekable();
+    // The number of elements on the stack.
     let mut height = 0;
     for &step in steps {
         match step {
@@ -126,6 +132,7 @@ fn linearize(
             }
         }
     }
+    // The remaining pops found nothing after the last period.
     for (moment, pop) in empty_pops {
         timeline.append(pop, moment);
     }
@@ -144,8 +151,9 @@ fn linearize(
 /// Explains why no element of `period` can be its bottom. The elements are sorted by the end of
 /// their push.
 fn no_bottom(history: &History, period: &[&Element]) -> Checked {
-    // Two elements are the easiest evidence to read, but not every violation has such a pair. The
-    // pop of `below` precedes another pop, so it exists.
+    // The easiest evidence to read is an element that was popped from below another, but not every
+    // violation has such a pair. `below` always has a pop, because an element that was never popped
+    // cannot leave before another.
     if let Some((below, above)) = find_pop_from_below(period)
         && let Some(pop) = below.take
     {
@@ -161,8 +169,9 @@ fn no_bottom(history: &History, period: &[&Element]) -> Checked {
         return Checked::Declined("a stretch without elements");
     };
     let mut cited = vec![first_in, last_out];
-    // If these two stays do not overlap, cite the elements that kept the stack from being empty. A
-    // period has no free moment, so the chain exists, and the whole period is only a fallback.
+    // If these two stays do not overlap, also cite the elements that kept the stack from being
+    // empty between them. A period has no free moment, so the chain exists, and the whole period is
+    // only a fallback.
     let between = Interval { start: first_in.take_time.start, end: last_out.put_time.end };
     if between.start <= between.end {
         cited.extend(covering_chain(period, between).unwrap_or_else(|| period.to_vec()));
@@ -180,10 +189,13 @@ fn no_bottom(history: &History, period: &[&Element]) -> Checked {
 /// `below`, the push of `above`, the pop of `below`, and the pop of `above`. The elements of
 /// `period` are sorted by the end of their push.
 fn find_pop_from_below<'a>(period: &[&'a Element]) -> Option<(&'a Element, &'a Element)> {
-    // Trying all pairs would take quadratic time. Instead, each of the three precedences has its
-    // own filter. A sweep over the pushes admits the elements that were pushed before `above`.
-    // Their *rank*, the place in the order of pop ends, makes those that were popped before `above`
-    // a prefix. And a tree finds in that prefix a pop that starts late enough.
+    // Trying all pairs would take quadratic time. Instead, for each `above`, three filters find a
+    // matching `below`:
+    // 1. Its push precedes the push of `above`. A sweep adds such elements to the tree
+    //    `pop_starts`.
+    // 2. Its pop precedes the pop of `above`. The tree is indexed by *rank*, an element's place in
+    //    the order of pop ends, so such elements are a prefix of the tree.
+    // 3. Its pop starts after the push of `above`. The tree finds such a start in that prefix.
     let mut by_pop_end: Vec<usize> = (0..period.len()).collect();
     sort::by_key(&mut by_pop_end, |&index| period[index].take_time.end);
     let mut pop_rank = vec![0; period.len()];

@@ -53,16 +53,17 @@ pub(super) fn nest<'a>(elements: &[&'a Element]) -> Result<Vec<Step>, Vec<&'a El
         // Nothing is left to order once all elements of the range were removed as bottoms.
         let Some(first) = remaining.first_in(range.clone()) else { continue };
         let range = first..range.end;
-        // From the start of the first stay to the end of the last.
+        // From the start of the first stay to the end of the last. Without a free moment inside,
+        // this is one period.
         let span = Interval {
             start: elements[first].put_time.end,
             end: remaining.stay_ends.greatest(range.clone()),
         };
         if let Some(free) = remaining.cover.first_free_inside(span) {
-            // These are several periods, so split them at the free moment. Tasks are taken from the
-            // end of the list, so the earlier half is added last, and ordered first. A stay that
-            // starts before the free moment also ends by then, so the split is one index.
+            // These are several periods, so split them at the free moment. No stay crosses that
+            // moment, so the elements whose stays start before it are exactly the earlier half.
             let middle = elements.partition_point(|element| element.put_time.end < free);
+            // Tasks are taken from the end of the list, so the earlier half is added last.
             tasks.push(Task::Nest(middle..range.end));
             tasks.push(Task::Nest(first..middle));
             continue;
@@ -73,6 +74,7 @@ pub(super) fn nest<'a>(elements: &[&'a Element]) -> Result<Vec<Step>, Vec<&'a El
         };
         remaining.remove(bottom, elements[bottom]);
         steps.push(Step::Push(bottom as u32));
+        // The last task runs first, so the rest of the period is ordered before the bottom's pop.
         tasks.push(Task::Pop(bottom as u32));
         tasks.push(Task::Nest(range));
     }
@@ -84,11 +86,12 @@ const CANDIDATE: i64 = 0;
 
 /// The elements that have not been removed as a bottom. All trees and lists are by element index.
 ///
-/// Periods only shrink, so a push that is early enough for a bottom remains so, as does a pop that
-/// is late enough. Each element therefore leaves `push_starts` and `pop_ends` once, when it
-/// qualifies, and is never examined again.
+/// A *candidate* for the bottom has a push that starts early enough for its period, and a pop that
+/// ends late enough. Periods only shrink, so a push or pop that qualifies once does so permanently.
+/// Each element therefore leaves `push_starts` and `pop_ends` once, when it qualifies, and is never
+/// examined again. In every tree, an element that has left has the number `ABSENT`.
 struct Remaining {
-    /// The end of each remaining element's stay.
+    /// The end of each remaining element's stay. This tree also records which elements remain.
     stay_ends: MaxTree,
     /// The start of each push that is not yet early enough. It is negated, because the tree finds
     /// large numbers.
@@ -128,8 +131,9 @@ impl Remaining {
 
     /// An element that can be the bottom of `period`, whose elements are those in `range`.
     fn find_bottom(&mut self, range: Range<usize>, period: Interval) -> Option<usize> {
-        // With both sides negated, this finds the pushes that start by the start of the period. An
-        // element becomes a candidate in whichever of the two loops it qualifies last.
+        // The first loop finds the pushes that start by the start of the period: `-push >= -start`
+        // means `push <= start`. The second finds the pops that last until its end. An element
+        // becomes a candidate when it has passed both tests, which may be in different calls.
         while let Some(index) = self.push_starts.first_at_least(range.clone(), -period.start) {
             self.push_starts.set(index, ABSENT);
             self.is_pushed_early[index] = true;

@@ -25,7 +25,8 @@ use crate::sort;
 /// An answered take, which a leftover may block.
 struct Take {
     time: Interval,
-    /// A leftover of a greater height blocks this take. See [`Heights`].
+    /// The place of the taken element in the pile of [`Heights`]. A leftover of a greater height
+    /// blocks this take.
     height: i64,
 }
 
@@ -53,7 +54,8 @@ impl Heights {
         Heights::PriorityQueue(heights)
     }
 
-    /// The least height that the element at `index` can have.
+    /// The least height that the element at `index` can have. In a stack the height is uncertain,
+    /// because a push can take effect at any moment of its call.
     fn at_least(&self, container: &Container, index: usize) -> i64 {
         match self {
             Heights::Stack => container.elements[index].put_time.start,
@@ -75,6 +77,7 @@ impl Heights {
 pub(super) fn assign(history: &History, container: &Container) -> Option<Container> {
     let mut elements = container.elements.clone();
     let mut deadlines = deadlines(history, container);
+    // The unknown takes are in order of invocation, so the most urgent leftover gets the earliest.
     // Of the leftovers with one deadline, the last to be put is removed first, as in a stack.
     deadlines.sort_by_key(|&(deadline, index)| (deadline, Reverse(elements[index].put_time.start)));
     let mut unknown_takes = container.unknown_takes.iter();
@@ -86,8 +89,8 @@ pub(super) fn assign(history: &History, container: &Container) -> Option<Contain
         }
         elements[index].assign_unknown_take(take, invoked);
     }
-    // The unknown takes that are left over are assumed to have had no effect. Without them, the
-    // check of the copy does not decline again.
+    // The unused unknown takes are assumed to have had no effect. The copy must not list them, or
+    // its check could again give up because of what they may have removed.
     let empty_takes = container.empty_takes.clone();
     Some(Container { elements, empty_takes, unknown_takes: Vec::new() })
 }
@@ -102,8 +105,10 @@ fn deadlines(history: &History, container: &Container) -> Vec<(Time, usize)> {
     let mut leftovers = container.leftovers();
     sort::by_key(&mut leftovers, |&index| heights.at_least(container, index));
 
-    // The loop visits the leftovers from the lowest to the highest. This tree has the start time of
-    // each take whose element is below the current leftover. Its indexes are in order of
+    // A leftover blocks a take on two conditions: the taken element is lower, and the take starts
+    // after the leftover's put. For the first, the loop visits the leftovers from the lowest to the
+    // highest, and adds the start time of each take of a lower element to this tree. For the
+    // second, it asks the tree for a late start. The tree is indexed like `takes`, in order of
     // completion, so the first match is the blocked take that completes first.
     let mut starts_below = MaxTree::absent(takes.len());
     let mut deadlines = Vec::new();

@@ -27,7 +27,7 @@ struct Range {
     high: i128,
 }
 
-/// Judges a counter by its final reads; `None` if it has none.
+/// Judges a counter by its final reads, given as positions in the history; `None` if it has none.
 pub(super) fn check(counter: &Object<'_>, final_reads: &[u32]) -> Option<Verdict> {
     if final_reads.is_empty() {
         return None;
@@ -43,11 +43,14 @@ pub(super) fn check(counter: &Object<'_>, final_reads: &[u32]) -> Option<Verdict
         match (&operation.call, &operation.outcome) {
             (Call::Increment(by), Outcome::Ok(_)) => acknowledged += i128::from(*by),
             (Call::Increment(by), Outcome::Unknown) => unknown.push(i128::from(*by)),
+            // Reads and failed increments change nothing.
             _ => {}
         }
     }
 
-    // If there are too many sums, the smallest and the largest can still refute a read.
+    // `possible` has the amounts that the unknown increments can have added. If there are too many
+    // sums to list, it is one range, from all negative increments to all positive ones. A read
+    // outside that range is still certainly wrong.
     let exact_sums = subset_sums(&mut unknown);
     let bounds = [Range {
         low: unknown.iter().filter(|by| **by < 0).sum(),
@@ -55,8 +58,8 @@ pub(super) fn check(counter: &Object<'_>, final_reads: &[u32]) -> Option<Verdict
     }];
     let possible = exact_sums.as_deref().unwrap_or(&bounds);
     for &read in final_reads {
-        // `final_reads` also accepts the members of a set as a reply, but a counter's reads return
-        // numbers.
+        // Final reads are selected by the same code for sets and counters, so the reply could be a
+        // list. Only a number says something about a counter.
         let Some(&Reply::Number(value)) = counter.at(read).reply() else { continue };
         let difference = i128::from(value) - acknowledged;
         if !possible.iter().any(|range| (range.low..=range.high).contains(&difference)) {
@@ -96,7 +99,8 @@ fn wrong_read(
 
 /// The sums of all subsets, as ascending ranges; `None` if there are too many ranges.
 fn subset_sums(numbers: &mut [i128]) -> Option<Vec<Range>> {
-    // Small numbers first: they fill the gaps between the larger ones.
+    // The order does not change the sums, but it changes the number of ranges on the way. With
+    // 1, 2, 4 there is always one range. With 4, 2, 1 there are four before the 1 joins them.
     numbers.sort_unstable_by_key(|number| number.abs());
     let mut sums = vec![Range { low: 0, high: 0 }];
     for &mut number in numbers {
@@ -116,6 +120,7 @@ fn subset_sums(numbers: &mut [i128]) -> Option<Vec<Range>> {
 /// Sorts ranges, and joins those that overlap or have no integer between them.
 fn merge_touching(ranges: &mut Vec<Range>) {
     ranges.sort();
+    // `dedup_by` removes `next` if the closure returns true, so `kept` must absorb it first.
     ranges.dedup_by(|next, kept| {
         let touches = next.low <= kept.high + 1;
         if touches {

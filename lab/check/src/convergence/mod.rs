@@ -19,6 +19,7 @@ use crate::history::{Clock, History, Key, ModelKind, Time};
 use crate::reading::is_single_object;
 use crate::verdict::{Evidence, Exhausted, Level, Limit, Report, Verdict};
 
+/// The name under which a report lists this check.
 pub(crate) const ALGORITHM: &str = "final reads";
 
 const NO_FINAL_READ: &str =
@@ -41,15 +42,19 @@ pub(crate) fn check(history: &History, marked: &[Time]) -> Verdict {
     })
 }
 
-/// An unknown verdict, if some set or counter has no final read. The caller uses it to withdraw a
-/// "holds" that linearizability implied. Without a shared clock, linearizability is unknown, so
-/// there is nothing to withdraw.
+/// An unknown verdict, if some set or counter has no final read; otherwise `None`.
+///
+/// The caller infers convergence from linearizability, and uses this to withdraw that verdict. A
+/// store that loses every update after the last read has a linearizable history too, so only a
+/// final read shows convergence.
 pub(crate) fn without_final_read(history: &History, marked: &[Time]) -> Option<Verdict> {
+    // Without a shared clock, linearizability is unknown, so there is nothing to withdraw.
     let applies = matches!(history.model, ModelKind::Set | ModelKind::Counter)
         && history.clock == Clock::Shared;
     if !applies {
         return None;
     }
+    // The values of the reads need no check, so any final read counts as "holds" here.
     let verdict = judge_each_key(history, NO_FINAL_READ, |object| {
         if object.final_reads(marked).is_empty() { None } else { Some(Verdict::holds()) }
     });
@@ -59,10 +64,13 @@ pub(crate) fn without_final_read(history: &History, marked: &[Time]) -> Option<V
     }
 }
 
-/// Jepsen's `set-full`: the read that was invoked last has every element whose add was
-/// acknowledged, or that some read had returned, before that read began. Unlike [`check`], it also
-/// applies if adds continue to the end of the test. As in Jepsen, a read that contains an element
-/// twice violates it too.
+/// Checks that a set has lost no adds, like Jepsen's `set-full`. The read that was invoked last
+/// must have every element whose add was acknowledged, or that some read had returned, before that
+/// read began. Elements that were removed are exempt. Unlike [`check`], this also applies if adds
+/// continue to the end of the test. As in Jepsen, a read that contains an element twice is a
+/// violation too.
+///
+/// `report` has the verdicts on the consistency levels, which may save most of the work.
 pub(crate) fn no_lost_adds(history: &History, report: &Report) -> Verdict {
     const NO_READ: &str = "no read succeeded after an add";
     // A linearizable set loses nothing. But an empty last read would not show that the set keeps
@@ -76,7 +84,8 @@ pub(crate) fn no_lost_adds(history: &History, report: &Report) -> Verdict {
     judge_each_key(history, NO_READ, sets::check_last_read)
 }
 
-/// The worst verdict of all keys: the first violation, or else the last unknown verdict.
+/// The worst verdict of all keys: the first violation, or else the last unknown verdict. An unknown
+/// key does not end the loop, because a later key may still have a violation.
 ///
 /// `judge` returns `None` for a key whose reads show nothing. Such a key must not pass, so it is
 /// unknown, with `why_unknown` as the reason.
@@ -85,6 +94,7 @@ fn judge_each_key(
     why_unknown: &str,
     judge: impl Fn(&Object<'_>) -> Option<Verdict>,
 ) -> Verdict {
+    // Every check here asks whether a read came after the updates of other processes.
     if history.clock == Clock::PerProcess {
         let progress = "without real time it is not known which reads are final".into();
         return Verdict::Unknown(Exhausted { limit: Limit::NoSharedClock, progress });

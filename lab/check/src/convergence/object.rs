@@ -3,7 +3,9 @@
 //!
 //! A read is *final* if it was invoked after all updates of its key had ended, and the history
 //! marks it with `:final? true`. In a history without such marks it must instead be its process's
-//! last operation on the key. Earlier reads may be stale, which eventual consistency allows.
+//! last operation on the key. Earlier reads may be stale, which eventual consistency allows. To
+//! follow the last update is not enough: the store needs time to converge, and only the mark or the
+//! last place suggests that the test has waited for that.
 
 use crate::explain::words::quoted;
 use crate::history::{Call, History, Key, Operation, Outcome, Process, Reply, Time};
@@ -37,6 +39,7 @@ impl Object<'_> {
     /// The positions of the final reads. `marked` has the ascending invocation times of all reads
     /// that the history marks as final.
     pub(super) fn final_reads(&self, marked: &[Time]) -> Vec<u32> {
+        // This is `None` if no update can have taken effect, and every read is then late enough.
         let updates_ended = self.operations().filter_map(end_of_update).max();
         let mut last_of_process: Map<Process, u32> = Map::default();
         for &position in &self.positions {
@@ -45,6 +48,7 @@ impl Object<'_> {
         let mut final_reads = Vec::new();
         for &position in &self.positions {
             let operation = self.at(position);
+            // A read shows the state only if it returned the members of a set or a counter's value.
             let is_answered_read = operation.call == Call::Read
                 && matches!(operation.reply(), Some(Reply::Values(_) | Reply::Number(_)));
             let is_meant_as_final = if marked.is_empty() {
@@ -67,8 +71,8 @@ fn end_of_update(operation: &Operation) -> Option<Time> {
         (Call::Read, _) | (_, Outcome::Failed) => None,
         (_, Outcome::Ok(_)) => Some(operation.completed),
         // An update of unknown outcome never completes, so waiting for it would leave no final read
-        // after a single timeout. Instead, the checks accept a final read with or without its
-        // effect.
+        // after a single timeout. Instead, it counts as ended at its invocation, and the checks
+        // accept a final read with or without its effect.
         (_, Outcome::Unknown) => Some(operation.invoked),
     }
 }

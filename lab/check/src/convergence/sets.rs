@@ -23,6 +23,7 @@ use crate::verdict::{Evidence, Verdict};
 /// Judges a set by its final reads; `None` if it has none, and no other read is wrong.
 pub(super) fn check(set: &Object<'_>, final_reads: &[u32]) -> Option<Verdict> {
     let elements = Elements::of(set);
+    // An invented element is wrong in any read, so this comes before the test for final reads.
     if let Some(evidence) = elements.never_added() {
         return Some(Verdict::Violated(evidence));
     }
@@ -43,10 +44,12 @@ pub(super) fn check(set: &Object<'_>, final_reads: &[u32]) -> Option<Verdict> {
     Some(Verdict::holds())
 }
 
-/// Judges whether a set's last read lacks a known element. It is `None` if there is no such read.
-/// It is also `None` if the read lacks nothing but contains no added element, because it then does
-/// not show that the set keeps anything. Unlike `check`, it does not report an element that was
-/// never added, because the guarantee is about lost adds.
+/// Checks the guarantee "no lost adds": the set's last read, final or not, must have every element
+/// that was known before it and never removed. Unlike `check`, this does not report an element that
+/// was never added, because nothing is lost then.
+///
+/// Returns `None` if the reads show nothing: no read succeeded, or the last read lacks nothing but
+/// has no added element either. A set that drops everything would pass such a read too.
 pub(super) fn check_last_read(set: &Object<'_>) -> Option<Verdict> {
     let last = last_read(set)?;
     let elements = Elements::of(set);
@@ -69,6 +72,7 @@ pub(super) fn duplicate_member(history: &History) -> Option<Evidence> {
     // For each value, the position of the last read so far that contained it. `u32::MAX` stands for
     // none.
     let mut last_read_of = vec![u32::MAX; history.values.len()];
+    // If a member's entry is the current read already, that read has listed the member before.
     for (read, operation) in (0..).zip(&history.operations) {
         for member in members(operation).unwrap_or_default() {
             let last_read = &mut last_read_of[member.0 as usize];
@@ -103,7 +107,8 @@ fn last_read(set: &Object<'_>) -> Option<u32> {
 /// What the history shows of one element of a set.
 #[derive(Default)]
 struct Element {
-    /// The position of the add or read that made the element known, by completing first.
+    /// The position of the operation that made the element known: of its acknowledged adds and the
+    /// reads that returned it, the one that completed first. It is `None` if there is neither.
     known_by: Option<u32>,
     /// An add of it may have taken effect.
     is_added: bool,
@@ -136,6 +141,7 @@ impl Element {
             (Call::Add(_), Outcome::Unknown) => self.is_added = true,
             (Call::Add(_), Outcome::Failed) => self.failed_add = Some(position),
             (_, Outcome::Failed) => {}
+            // This is a remove that succeeded, or may have.
             _ => self.is_removed = true,
         }
     }
@@ -150,11 +156,14 @@ struct Elements<'a> {
 impl<'a> Elements<'a> {
     fn of(set: &'a Object<'a>) -> Elements<'a> {
         let mut by_value: Map<Value, Element> = Map::default();
-        // Reads mostly repeat elements, and only the read that completes first matters for
-        // `known_by`. `first_read` has that completion, indexed by the value's number, so that
-        // later reads skip the hash map. It has no more slots than there are members to look up, or
-        // a history of many small sets would pay for all values with each set. A value without a
-        // slot always goes to the hash map.
+        // `first_read` only saves time. Reads mostly repeat elements, and only the read that
+        // completes first matters for `known_by`. The vector has that completion time at the
+        // value's number, or `NEVER`, so that later reads can skip the hash map.
+        //
+        // Values are numbered across the whole history. With a slot for every value, a history of
+        // many small sets would fill a large vector for each set. So there are at most as many
+        // slots as members in this set's reads, and a value without a slot always uses the hash
+        // map.
         let members_read: usize = set.operations().filter_map(members).map(<[_]>::len).sum();
         let mut first_read = vec![NEVER; set.history.values.len().min(members_read)];
         for &position in &set.positions {
@@ -178,7 +187,8 @@ impl<'a> Elements<'a> {
     /// Evidence of the first read of an element that was never added.
     fn never_added(&self) -> Option<Evidence> {
         let history = self.set.history;
-        // An element without `known_by` was never read: it had only a failed add or a remove.
+        // If an element was never added, only a read can have made it known. Without `known_by` it
+        // had only a failed add or a remove, which is no violation.
         // Taking the minimum makes the evidence independent of the order of the hash map.
         let (read, value) = self
             .by_value
@@ -245,6 +255,7 @@ impl<'a> Elements<'a> {
     /// may let either update win, but all its replicas must choose the same.
     fn disagreement(&self, one: u32, other: u32) -> Option<Evidence> {
         let history = self.set.history;
+        // Other elements need no comparison, because `missing_from` and `never_added` judge them.
         let in_one = self.removed_members(one);
         let in_other = self.removed_members(other);
         let value = in_one.symmetric_difference(&in_other).next()?;

@@ -133,11 +133,12 @@ impl<'a, M: Model> Checker<'a, M> {
         Checker { describe_state: Box::new(describe), ..self }
     }
 
-    /// Checks operations, given in any order. The budget's steps and memory apply to each
-    /// partition.
+    /// Checks operations, given in any order. The budget's limits on steps and memory apply to each
+    /// partition separately. The report has a verdict for every partition, even after a violation.
     ///
     /// # Errors
-    /// If an operation completes before it is invoked.
+    /// If an operation completes before it is invoked, or at the greatest time, which is reserved
+    /// for operations without a reply.
     pub fn check<'r>(
         &'r self,
         operations: &'r Operations<M>,
@@ -149,6 +150,9 @@ impl<'a, M: Model> Checker<'a, M> {
         for (name, members) in self.split(operations) {
             let entries: Vec<Entry<'_, M>> =
                 members.iter().map(|&i| entry(&operations[i])).collect();
+            // The search passes the completions in order of time, and each completed operation must
+            // have taken effect by then. `order` is a linearization, or after a violation the
+            // longest valid order that was found, which shows how far the history can be explained.
             let (linearizable, order) = match search(self.model, &entries, budget) {
                 Search::Linearization(order) => (Ok(true), indexes_of(&order, &members)),
                 // Shrinking reduces a failing partition to a small counter-example. It takes many
@@ -158,7 +162,8 @@ impl<'a, M: Model> Checker<'a, M> {
                 }
                 Search::None { stuck, longest, .. } => {
                     // No order gets past the completion of `stuck`, and `longest` is an order that
-                    // gets past all earlier completions.
+                    // gets past all earlier completions. So `stuck` is *accused*: the explanation
+                    // starts from its reply.
                     let accused = members[stuck as usize];
                     let failure = Failure { accused, longest: indexes_of(&longest, &members) };
                     let (example, order) =
@@ -176,14 +181,16 @@ impl<'a, M: Model> Checker<'a, M> {
         Ok(Report { checker: self, operations, partitions, counter_example })
     }
 
-    /// The name of each partition, and the indexes of its operations. These are sorted by
-    /// invocation, as the search requires.
+    /// The name of each partition, and its *members*: the indexes of its operations, sorted by
+    /// invocation as the search requires. Without `partition_by`, the one partition has no name.
     fn split(&self, operations: &Operations<M>) -> Vec<(Option<String>, Vec<usize>)> {
         let mut by_invocation: Vec<usize> = (0..operations.len()).collect();
         sort::by_key(&mut by_invocation, |&i| operations[i].invoked);
         let Some(object_of) = &self.partition_by else { return vec![(None, by_invocation)] };
 
         let mut partitions: Vec<(Option<String>, Vec<usize>)> = Vec::new();
+        // The index in `partitions` of each name. The partitions themselves are in a list, so that
+        // they are checked and reported in the order of their first calls.
         let mut numbers: HashMap<String, usize, foldhash::fast::FixedState> = HashMap::default();
         for i in by_invocation {
             let name = object_of(&operations[i].call);
@@ -198,7 +205,8 @@ impl<'a, M: Model> Checker<'a, M> {
     }
 }
 
-/// Turns an order of a search, which counts within a partition, into indexes of all operations.
+/// Translates the search's indexes, which point into the `members` of one partition, into indexes
+/// of the operations that the user gave.
 fn indexes_of(order: &[u32], members: &[usize]) -> Vec<usize> {
     order.iter().map(|&i| members[i as usize]).collect()
 }

@@ -70,8 +70,9 @@ pub trait NondeterministicModel: Sync {
 
 /// The [`Model`] of a [`NondeterministicModel`].
 ///
-/// No operation counts as read-only, because even a read narrows the set of states. So the search
-/// cannot use its shortcut for reads, and tries each read in every position.
+/// It declares no operation as read-only, because even a read narrows the set of states. So the
+/// search must try each read in every position, and is slower than for a model whose reads change
+/// nothing.
 pub struct PowerSet<M>(pub M);
 
 /// The states that an object can be in. Equal sets hash alike, in whatever order they were built,
@@ -92,10 +93,13 @@ impl<S> StateSet<S> {
 
 impl<S: Eq + Hash> FromIterator<S> for StateSet<S> {
     fn from_iter<I: IntoIterator<Item = S>>(states: I) -> Self {
+        // The seed is fixed, because sets are compared by the hashes that they store.
         let hasher = foldhash::fast::FixedState::default();
         let mut hashed: Vec<(u64, S)> =
             states.into_iter().map(|state| (hasher.hash_one(&state), state)).collect();
         hashed.sort_by_key(|(hash, _)| *hash);
+        // `dedup` could miss a duplicate: a different state with the same hash may lie between two
+        // equal ones.
         let mut distinct = Vec::with_capacity(hashed.len());
         for state in hashed {
             if !contains(&distinct, &state) {
@@ -114,6 +118,7 @@ fn contains<S: Eq>(sorted: &[(u64, S)], (wanted_hash, wanted): &(u64, S)) -> boo
 }
 
 // This is not derived, because equal sets may list the states of one hash in different orders.
+// Neither set has duplicates, so with equal lengths it is enough that one contains the other.
 impl<S: Eq> PartialEq for StateSet<S> {
     fn eq(&self, other: &Self) -> bool {
         self.states.len() == other.states.len()
@@ -137,6 +142,7 @@ impl<S> Hash for StateSet<S> {
 impl<S: fmt::Debug> fmt::Debug for StateSet<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut states: Vec<String> = self.iter().map(|state| format!("{state:?}")).collect();
+        // The order of the hashes would mean nothing to a reader.
         states.sort_unstable();
         f.write_str(&states.join(" or "))
     }

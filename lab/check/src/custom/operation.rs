@@ -44,7 +44,8 @@ impl<C, R> Operation<C, R> {
     }
 }
 
-/// An operation that completes before it is invoked, or at [`NEVER`].
+/// An operation that completes before it is invoked, or at [`NEVER`]. That is the greatest time,
+/// and is reserved for operations without a reply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "operation {index} is invoked at {invoked} and completes at {completed}; a completion must be at or after its \
@@ -60,7 +61,9 @@ pub struct InvalidOperation {
     pub completed: Time,
 }
 
-/// Rejects times that the search cannot use. For it, a completion at [`NEVER`] means "no reply".
+/// Rejects answered operations whose times the check cannot use. One that completes before it is
+/// invoked has no moment at which to take effect. One that completes at [`NEVER`] would be mistaken
+/// for an operation without a reply, which need not take effect at all.
 pub(super) fn validate<C, R>(operations: &[Operation<C, R>]) -> Result<(), InvalidOperation> {
     for (index, operation) in operations.iter().enumerate() {
         let invoked = operation.invoked;
@@ -114,6 +117,7 @@ impl<C, R> Recorder<C, R> {
     /// before its recorded time, and a correct system would be reported as wrong.
     pub fn invoke(&self, process: u64, call: C) -> Pending<'_, C, R> {
         let mut log = self.next_event();
+        // The call is unanswered until `complete`, so dropping the `Pending` needs no code.
         let operation = Operation::unanswered(process, call, log.events);
         log.operations.push(Some(operation));
         Pending { recorder: self, index: log.operations.len() - 1 }
@@ -121,6 +125,7 @@ impl<C, R> Recorder<C, R> {
 
     /// The recorded operations by invocation, without those that failed.
     pub fn finish(self) -> Vec<Operation<C, R>> {
+        // Keep the history even if a client panicked while it held the lock.
         let log = self.log.into_inner().unwrap_or_else(PoisonError::into_inner);
         log.operations.into_iter().flatten().collect()
     }
@@ -135,7 +140,8 @@ impl<C, R> Recorder<C, R> {
 }
 
 impl<C, R> Pending<'_, C, R> {
-    /// Records the reply. Do this after it has arrived.
+    /// Records the reply. Do this after it has arrived: otherwise the call may take effect after
+    /// its recorded completion.
     pub fn complete(self, reply: R) {
         let mut log = self.recorder.next_event();
         let now = log.events;
