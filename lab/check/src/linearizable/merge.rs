@@ -1,11 +1,14 @@
 //! Merges the linearizations of independent objects into one linearization of all of them.
 //!
-//! This makes theorem 1 of Herlihy and Wing constructive. Each operation gets the earliest moment
-//! that its object's order allows: the latest invocation among it and the operations before it. If
-//! that order is a, b, c with invocations at 1, 5 and 3, the moments are 1, 5 and 5.
+//! A *linearization* is an order of operations that explains their replies and respects real time.
+//! If each object has one, so has the whole history (Herlihy and Wing, theorem 1). To build it,
+//! each operation gets the earliest moment that its object's order allows: the latest invocation
+//! among it and the operations before it. If that order is a, b, c with invocations at 1, 5 and 3,
+//! the moments are 1, 5 and 5.
 //!
-//! A linearization respects real time, so each moment lies within its operation's interval. Sorting
-//! by the moments therefore respects both real time and each object's order. It takes O(n log n).
+//! An object's order never puts an operation after one that was invoked after its completion. So
+//! each moment lies between its operation's invocation and completion, and sorting by the moments
+//! respects both real time and each object's order. It takes O(n log n).
 
 use crate::history::{History, Time};
 use crate::sort;

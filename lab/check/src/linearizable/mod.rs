@@ -75,7 +75,8 @@ pub fn check(history: &History, budget: &Budget<'_>) -> (Verdict, String) {
 }
 
 /// Like [`check`], and also returns the verdict on each part: first the violated parts, then the
-/// undecided ones, then those that hold.
+/// undecided ones, then those that hold. A violated or undecided history gets the verdict of the
+/// first part in that list.
 pub fn check_parts(history: &History, budget: &Budget<'_>) -> (Verdict, String, Vec<PartVerdict>) {
     // Comparing the times of different clocks could report a violation that never happened.
     if history.clock == Clock::PerProcess {
@@ -99,13 +100,15 @@ pub fn check_parts(history: &History, budget: &Budget<'_>) -> (Verdict, String, 
         Verdict::Holds(_) => 2,
     });
     let verdict = match parts.first().map(|part| &part.verdict) {
+        // If even the worst part holds, all do. A history without operations may have no parts.
         Some(Verdict::Holds(_)) | None => Verdict::Holds(parts::witness(history, &parts)),
         Some(worst) => worst.clone(),
     };
     (verdict, algorithms, parts)
 }
 
-/// The distinct algorithms that decided the parts, joined by " + ".
+/// The distinct algorithms that decided the parts, joined by " + ". There are none only if the
+/// history has no operations.
 fn algorithm_names(parts: &[PartVerdict]) -> String {
     let mut algorithms: Vec<Algorithm> = parts.iter().map(|part| part.algorithm).collect();
     algorithms.sort_unstable();

@@ -8,8 +8,12 @@
 //!
 //! Each *frame* of a stack has a *configuration*: a point that the search has reached, with the
 //! operations ordered so far and the model's state. The threads share the set of visited
-//! configurations and the numbering of the model's states. The budget limits the steps and the
-//! memory of all threads together.
+//! configurations and the numbering of the model's states. The budget limits the memory and the
+//! *steps* of all threads together. A step is one attempt to append an operation to an order.
+//!
+//! An order *passes* the completion of an operation once it has that operation and all that
+//! completed earlier. The number of passed completions is the *stage*, which measures progress.
+//! `W` is the number of 64-bit words in which a configuration marks the operations in progress.
 //!
 //! The verdict equals that of a single thread. The thread that first visits a configuration puts it
 //! on its stack, so each is expanded exactly once. If all threads are idle and no job is left,
@@ -104,6 +108,8 @@ pub(super) fn resume<const W: usize>(
         needs_jobs: AtomicBool::new(false),
         has_ended: AtomicBool::new(false),
     };
+    // The furthest point that any thread has reached locates a violation. The threads count their
+    // progress from 0, so the point that the search had reached alone is compared too.
     for progress in pool.run_threads(plan, budget) {
         if progress.stage > furthest.stage {
             furthest = progress;
@@ -169,6 +175,7 @@ impl<const W: usize> Pool<'_, W> {
                 {
                     self.add_job(job);
                 }
+                // After `end`, this thread leaves like the others: by `has_ended` or `take_job`.
                 if searcher.advance(&mut stack) == Advance::Linearized {
                     self.end(End::Linearization(std::mem::take(&mut searcher.order)));
                 }
@@ -215,6 +222,7 @@ impl<const W: usize> Pool<'_, W> {
             queue.idle_threads += 1;
             // Only a thread with a job can create another job. If all wait, none will ever come.
             if queue.idle_threads == self.threads {
+                // `end` takes the lock itself.
                 drop(queue);
                 self.end(End::Refuted);
                 return None;
@@ -263,6 +271,7 @@ impl<const W: usize> Drop for PanicGuard<'_, W> {
 
 /// Moves every second frame that has branches left from `stack` into a new job. Frames near the
 /// root lead to the most work, so alternating divides it more evenly than a cut in the middle.
+/// Each frame has its whole configuration, so it can be explored without the frames below it.
 fn split<const W: usize>(stack: &mut Vec<Frame<W>>, order: &[u32], plan: &Plan) -> Option<Job<W>> {
     // A frame without branches holds no work, so it must not count as a share of the work.
     stack.retain(|frame| frame.has_branches_left(plan));
@@ -281,7 +290,7 @@ fn split<const W: usize>(stack: &mut Vec<Frame<W>>, order: &[u32], plan: &Plan) 
     }
     *stack = kept;
     // The order of each frame is a prefix of the order of the frames above it. So the order of the
-    // top frame serves the whole job.
+    // job's top frame serves the whole job. `given` has at least the frame at depth 0.
     let order_len = given.last().map_or(0, |frame| frame.order_len as usize);
     Some(Job { stack: given, order: order[..order_len].to_vec() })
 }

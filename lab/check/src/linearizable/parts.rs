@@ -2,8 +2,9 @@
 //!
 //! There are two rounds, so that one hard key does not hold up a thread while the others are idle.
 //! In the first round each key gets one thread, that thread's share of the memory, and few steps.
-//! In the second, each key that is still undecided gets all threads and all memory in turn
-//! ([`super::parallel`]).
+//! In the second, each key that is still undecided is checked again from the start. These keys get
+//! all threads and all memory in turn ([`super::parallel`]). A *step* is one attempt of the search
+//! to append an operation to its order.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -17,8 +18,8 @@ use crate::history::{History, Key};
 use crate::sort;
 use crate::verdict::{Exhausted, Limit, Verdict, Witness};
 
-/// A thread is started only for this many operations, because with fewer it costs more than it
-/// saves.
+/// The first round uses at most one thread for every this many operations of the history. With
+/// fewer operations, starting a thread costs more than it saves.
 const OPERATIONS_PER_THREAD_MIN: usize = 4096;
 
 /// The verdict on one key (or on all keys at once, for models that span them).
@@ -35,8 +36,11 @@ pub struct PartVerdict {
 
 /// The verdict on each key that has operations, in key order.
 pub(super) fn check(history: &History, budget: &Budget<'_>) -> Vec<PartVerdict> {
+    // The index of a part is the number of its key. A key without operations has an empty part.
     let parts = history.by_key();
     let used_keys = parts.iter().filter(|part| !part.is_empty()).count();
+    // A key gets only one thread in the first round, so more threads than keys would be idle. For a
+    // short history `useful_threads` is 0, and the calling thread does the work.
     let useful_threads = used_keys.min(history.operations.len() / OPERATIONS_PER_THREAD_MIN);
     let threads = budget.threads.min(useful_threads).max(1);
     if threads == 1 {
@@ -45,7 +49,8 @@ pub(super) fn check(history: &History, budget: &Budget<'_>) -> Vec<PartVerdict> 
         return verdicts.into_iter().map(|(_, verdict)| verdict).collect();
     }
 
-    // The first round stops a search at the step at which it would ask for more threads.
+    // After `STEPS_ALONE_MAX` steps a search counts as long, and would ask for more threads. The
+    // other threads are busy with their own keys, so the first round stops the search there.
     let share = Budget {
         memory_max: budget.memory_max / threads,
         steps_max: budget.steps_max.min(STEPS_ALONE_MAX),
@@ -100,6 +105,7 @@ fn check_each(
         });
     }
     let mut verdicts = verdicts.into_inner().unwrap_or_else(PoisonError::into_inner);
+    // The threads finish in any order, but the report must not depend on that.
     sort::by_key(&mut verdicts, |(index, _)| *index as i64);
     verdicts
 }
@@ -111,7 +117,8 @@ pub(super) fn witness(history: &History, parts: &[PartVerdict]) -> Witness {
     for part in parts {
         // The caller has seen that every part holds, so none is skipped.
         let Verdict::Holds(witness) = &part.verdict else { continue };
-        // Some algorithms build no order. An order without their operations would be wrong.
+        // Some algorithms build no order, and an order without their operations would be wrong. A
+        // part in which no operation took effect looks the same, and is treated alike.
         if witness.order.is_empty() && part.operations > 0 {
             return Witness::default();
         }

@@ -39,6 +39,7 @@ impl PastRead<'_> {
 struct Record {
     key: Key,
     revision: i64,
+    /// The key's value and metadata, or the fact that the key was absent or its contents unknown.
     slot: Slot,
 }
 
@@ -60,6 +61,7 @@ impl ChangeLog {
 
     /// Records the effect of `operation`, which has just created the store's revision.
     pub(super) fn record(&mut self, names: &Names, store: &Store, operation: &Operation) {
+        // The replay runs only on histories in which all calls are requests to etcd.
         let Call::Etcd(request) = &operation.call else { return };
         let key = match &**request {
             Request::Put(put) => put.key,
@@ -80,14 +82,17 @@ impl ChangeLog {
     /// Compares the reply of a read with what its key held at the revision that it names.
     pub(super) fn check(&self, read: &PastRead<'_>) -> Result<(), Mismatch> {
         let Range { key, end, revision, .. } = *read.range;
-        // The log has only keys that were recorded, so it need not have all keys of a range.
+        // A range may contain keys of which the log has no record, so the log cannot say what the
+        // whole reply must be.
         if end != RangeEnd::Single {
             return Ok(());
         }
         let mut newest_first = self.records.iter().rev();
         let record = newest_first.find(|record| record.key == key && record.revision <= revision);
-        // Without a record, the key still had its contents from before the history.
+        // Without a record, the key still had its contents from before the history. The log does
+        // not know those, so any reply passes.
         let Some(Record { slot, revision: changed, .. }) = record else { return Ok(()) };
+        // The reply to a read of a single key has one pair if the key existed, and none otherwise.
         match (slot, read.reply.pairs.first()) {
             (Slot::Present(entry), Some(pair)) => agrees(entry, pair),
             (Slot::Present(_), None) => Err(Mismatch(format!(

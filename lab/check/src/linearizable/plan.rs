@@ -37,9 +37,11 @@ pub(super) struct Columns {
     /// `NEVER` if the outcome is unknown.
     pub(super) completed: Vec<Time>,
     has_reply: Vec<bool>,
+    /// It stays 0 for the entries to which `assign_slots` gives no slot. Those are never placed.
     pub(super) slot: Vec<u16>,
     pub(super) class: Vec<u32>,
-    /// See [`Model::reads_only`].
+    /// Whether the entry is a *read*, which never changes the state ([`Model::reads_only`]). Any
+    /// other entry is a *change*.
     pub(super) reads_only: Vec<bool>,
     /// The stage at which the entry completes; [`NO_STAGE`] if its outcome is unknown.
     pub(super) stage: Vec<u32>,
@@ -64,14 +66,16 @@ pub(super) struct Plan {
     open_starts: Vec<u32>,
     /// The number of classes.
     pub(super) classes: usize,
-    /// The entries of unknown outcome, grouped by class. Each group is in order of invocation.
+    /// The entries of unknown outcome, grouped by class. Each group is in order of invocation. The
+    /// search tries only the earliest unplaced entry of a group, which can stand in for the others.
     pub(super) unknown_classes: Vec<Vec<UnknownEntry>>,
     /// The number of slots. If it is above [`OPEN_MAX`], the plan is incomplete.
     pub(super) slots: usize,
     /// For each stage, the first stage from there on at which a read completes, or [`NO_STAGE`].
     /// Without look-ahead, it is `NO_STAGE` everywhere.
     pub(super) next_read: Vec<u32>,
-    /// The entries that may change the state. Only the look-ahead needs them.
+    /// The entries that may change the state. The look-ahead searches them for one that can still
+    /// make the next read possible. Without look-ahead, the list is empty.
     pub(super) changes: Vec<u32>,
 }
 
@@ -127,6 +131,7 @@ impl Plan {
     /// Fills in `next_read` and `changes`.
     fn prepare_look_ahead(&mut self) {
         let Columns { reads_only, has_reply, .. } = &self.entries;
+        // A stage without a read inherits the answer of the next stage, so go backwards.
         for (stage, &entry) in self.completions.iter().enumerate().rev() {
             // Only a read with a reply can become impossible.
             let is_read = reads_only[entry as usize] && has_reply[entry as usize];
@@ -151,18 +156,21 @@ impl Plan {
             // An entry that is invoked at the very time of the completion is concurrent with it.
             while let Some(entry) = by_invocation.next_if(|&next| entries.invoked[next] <= now) {
                 let is_unknown = entries.completed[entry] == NEVER;
-                // A read of unknown outcome explains nothing and needs no explanation. It would
-                // only hold a slot for ever (rule 4 of the search).
+                // A read of unknown outcome changes no state and has no reply to check. It would
+                // only hold a slot for ever, so it is left out (rule 4 of the search).
                 if is_unknown && entries.reads_only[entry] {
                     continue;
                 }
                 if let Some(slot) = free_slots.pop() {
                     entries.slot[entry] = slot;
                 } else {
-                    // A slot that does not fit is never used: above `OPEN_MAX` the search gives up.
+                    // A number too large for `u16` is far above `OPEN_MAX`. The search then gives
+                    // up, and never uses the slot.
                     entries.slot[entry] = u16::try_from(self.slots).unwrap_or(u16::MAX);
                     self.slots += 1;
                 }
+                // An entry of unknown outcome is open at all later stages. So it is recorded once,
+                // with its class, instead of in the list of each stage.
                 if is_unknown {
                     let unknown = UnknownEntry { entry: entry as u32, open_from: stage as u32 };
                     unknown_by_class.entry(entries.class[entry]).or_default().push(unknown);
@@ -174,6 +182,7 @@ impl Plan {
             self.open_starts.push(self.open.len() as u32);
             self.open.extend_from_slice(&open_now);
 
+            // The completing entry is still open at this stage, and frees its slot for the next.
             let index = open_now.iter().position(|&entry| entry == completing);
             open_now.remove(index.expect("what completes is open"));
             free_slots.push(entries.slot[completing as usize]);
@@ -182,6 +191,7 @@ impl Plan {
                 break;
             }
         }
+        // This marks the end of the last list.
         self.open_starts.push(self.open.len() as u32);
         self.unknown_classes = unknown_by_class.into_values().collect();
         // The order in which classes are tried must not depend on the hash table.

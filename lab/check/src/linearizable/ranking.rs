@@ -83,9 +83,12 @@ impl Ranking {
                 Outcome::Ok(AnyReply::Etcd(_)) if reads_the_past(request) => {
                     unranked_past_reads.push(i);
                 }
+                // This reply must be checked, but without a revision it has no place in the order.
                 Outcome::Ok(_) => return None,
             }
         }
+        // Revisions do not order the operations that merely found the same revision. Their moments
+        // do, in agreement with real time. The position makes the order the same in every run.
         ranked.sort_unstable_by_key(|&Ranked { revision, role, operation }| {
             let is_later = role != Role::Creator;
             (revision, is_later, moment(&history.operations[operation as usize]), operation)
@@ -102,8 +105,10 @@ impl Ranking {
     }
 
     fn against_real_time(&self, history: &History) -> Option<Evidence> {
-        // If an operation completed before any earlier-ranked operation was invoked, it also
-        // completed before the latest of their invocations. So one comparison is enough.
+        // An inversion is an operation that completed before an earlier-ranked one was invoked. It
+        // is enough to compare it with `last_invoked`: of all earlier-ranked operations, the one
+        // that was invoked last. Within a revision only the creator can cause an inversion, because
+        // the other operations are sorted by their moments. An empty ranking has no inversion.
         let mut last_invoked = self.ranked.first()?.operation;
         for current in &self.ranked[1..] {
             let operation = &history.operations[current.operation as usize];
@@ -128,13 +133,14 @@ impl Ranking {
         for current in &self.ranked {
             let process = history.operations[current.operation as usize].process;
             let last = &mut last_by_process[process.0 as usize];
+            // `previous` is the operation of the same process that is ranked just before this one.
+            let Some(previous) = last.replace(current) else { continue };
             // The history is sorted by invocation, so positions give the order of each session.
-            // `previous` is ranked first, and that is an inversion if the process issued it later.
-            // But revisions order two operations with the same revision only if one created it.
-            if let Some(previous) = *last
-                && previous.operation > current.operation
-                && (previous.revision < current.revision || previous.role == Role::Creator)
-            {
+            let was_issued_later = previous.operation > current.operation;
+            // Revisions order two operations with the same revision only if one created it.
+            let must_come_first =
+                previous.revision < current.revision || previous.role == Role::Creator;
+            if was_issued_later && must_come_first {
                 let revision = previous.revision;
                 let reason =
                     format!("a process was answered at revision {revision} after a later one");
@@ -145,7 +151,6 @@ impl Ranking {
                     reason,
                 ));
             }
-            *last = Some(current);
         }
         None
     }
@@ -175,6 +180,7 @@ fn inversion(first: u32, second: u32, why: Why, reason: String) -> Evidence {
         ],
         reason,
         key: None,
+        // The two operations show the violation even without the rest of the history.
         sufficient: true,
     }
 }
@@ -195,6 +201,8 @@ pub(super) fn role_of(request: &Request, reply: &Reply) -> Role {
         (Request::Put(_), _) => Role::Creator,
         (Request::Delete(_), ReplyBody::Deleted(0)) => Role::Observer,
         (Request::Delete(_), ReplyBody::Deleted(1..)) => Role::Creator,
+        // A transaction runs `then` if its comparisons succeed, and `otherwise` if not. `succeeded`
+        // is `None` if the recording does not say which.
         (Request::Txn(txn), ReplyBody::Txn { succeeded, replies }) => match succeeded {
             Some(true) => role_of_branch(&txn.then, replies),
             Some(false) => role_of_branch(&txn.otherwise, replies),
@@ -204,11 +212,12 @@ pub(super) fn role_of(request: &Request, reply: &Reply) -> Role {
             None if changes(request) == Changes::Never => Role::Observer,
             None => Role::PossibleCreator,
         },
-        // The reply to a revocation never says whether the lease had keys. For the other two, the
-        // recording lacks the count or the branch.
+        // The recording lacks the deletion's count or the transaction's result. The reply to a
+        // revocation never says whether the lease had keys.
         (Request::Delete(_) | Request::Txn(_) | Request::LeaseRevoke { .. }, _) => {
             Role::PossibleCreator
         }
+        // Reads, compactions, grants of leases and the like create no revision.
         _ => Role::Observer,
     }
 }

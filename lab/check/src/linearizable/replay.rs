@@ -38,19 +38,22 @@ struct Choice {
     group: usize,
     /// The store before the gap.
     store: Store,
-    /// The lengths of the replay's lists before the gap.
+    /// The lengths of the replay's lists before the gap. Truncating the lists undoes a candidate.
     change_log_len: usize,
     order_len: usize,
     used_len: usize,
-    /// The last of these is tried next.
+    /// The remaining candidates. The most promising is last, and is tried next.
     untried: Vec<Candidate>,
 }
 
 /// A replay in progress.
 pub(super) struct Replay<'a> {
     history: &'a History,
+    /// The order of the keys' names, which the store needs for ranges.
     names: Names,
+    /// Whether the order must also respect real time, or only each process's own order.
     binds: Binds,
+    /// The state of the store when the history began.
     origin: Origin,
     groups: Vec<Group<'a>>,
     /// The reads of a past revision whose replies lack the current revision. They belong to no
@@ -64,7 +67,8 @@ pub(super) struct Replay<'a> {
     change_log: ChangeLog,
     /// The operations that have been replayed, in order.
     order: Vec<u32>,
-    /// The operations of unknown outcome that have been executed.
+    /// The operations of unknown outcome that have been executed. Each can take effect only once,
+    /// so these are no candidates for later gaps.
     used: Vec<u32>,
     /// The choices that led here, the latest last.
     choices: Vec<Choice>,
@@ -109,8 +113,9 @@ impl<'a> Replay<'a> {
     pub(super) fn run(mut self, budget: &Budget<'_>) -> Verdict {
         let mut store = Store::new(&self.names, self.origin);
         let mut group = 0;
-        // An earlier failure may have been repaired by backtracking, so the one to report is the
-        // failure that got furthest. It is kept with the index of its group.
+        // If one attempt fails at a group that another attempt gets past, that failure came only
+        // from a wrong choice. So the failure to report is the one at the latest group. It is kept
+        // with the index of that group.
         let mut furthest_failure: Option<(usize, Evidence)> = None;
         let mut next_check = STEPS_BETWEEN_LOOKS;
         loop {
@@ -124,17 +129,20 @@ impl<'a> Replay<'a> {
                 }
                 budget.watcher.progress("revisions", group as u64, self.groups.len() as u64);
             }
-            let failure = if group < self.groups.len() {
-                let Err(failure) = self.replay_group(&mut store, group) else {
+            let has_replayed_all = group == self.groups.len();
+            let result = if has_replayed_all {
+                // A wrong choice can make these reads fail too, so they take part in backtracking.
+                self.check_unranked_past_reads(store.revision)
+            } else {
+                self.replay_group(&mut store, group)
+            };
+            let failure = match result {
+                Ok(()) if has_replayed_all => return Verdict::Holds(Witness { order: self.order }),
+                Ok(()) => {
                     group += 1;
                     continue;
-                };
-                failure
-            } else {
-                let Err(failure) = self.check_unranked_past_reads(store.revision) else {
-                    return Verdict::Holds(Witness { order: self.order });
-                };
-                failure
+                }
+                Err(failure) => failure,
             };
             let (failed_group, failure) = match furthest_failure {
                 Some((furthest, earlier)) if furthest >= group => (furthest, earlier),
@@ -150,7 +158,8 @@ impl<'a> Replay<'a> {
 
     /// The verdict once all choices are exhausted.
     fn verdict_on(&self, failure: Evidence) -> Verdict {
-        // A wrong guess may have caused the failure, unless its operations prove it by themselves.
+        // A wrong guess may have caused the failure. That is ruled out only if the evidence is
+        // `sufficient`: its operations are a violation even without the rest of the history.
         if self.has_guessed && !failure.sufficient {
             let progress = "the history does not show which branch a transaction took".to_string();
             return Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress });
@@ -173,8 +182,8 @@ impl<'a> Replay<'a> {
         if first.role == Role::Creator {
             self.grant_again(store, first.operation, group.deadline);
         }
-        // A member that has filled the last gap must not be replayed again. A member can fill only
-        // the group's own revision, which is the last gap, so it is the last in the order.
+        // A member that has filled a gap must not be replayed again. The only gap that a member can
+        // fill is the group's own revision, which is filled last. So such a member ends the order.
         let replayed = self.order.last().copied();
         for member in group.members {
             if Some(member.operation) == replayed {
@@ -198,13 +207,10 @@ impl<'a> Replay<'a> {
             return others;
         }
         // This gap is the group's own revision, so a member may have filled it. The first member
-        // that can is the most promising candidate. Other candidates count only if their result
-        // differs from that member's.
-        let possible = group.members.iter().filter(|member| member.role == Role::PossibleCreator);
-        let mut members: Vec<u32> = possible.map(|member| member.operation).collect();
-        members.retain(|&member| self.may_be_first(member, group));
-        let mut members = members.into_iter();
-        // If no member can create the revision, only the other candidates remain.
+        // that creates a revision on a copy of the store becomes `creator`, the most promising
+        // candidate. `members` then has only the later members left. If no member creates a
+        // revision, only the other candidates remain.
+        let mut members = self.possible_creators(group).into_iter();
         let Some((creator, created)) =
             members.find_map(|i| Some((i, self.after(store, Candidate::Answered(i), group)?)))
         else {
@@ -213,12 +219,15 @@ impl<'a> Replay<'a> {
 
         // If the creator revokes a lease that has keys, no expiry needs to be tried. The expiry of
         // that lease would remove the same keys. After the expiry of another lease, the revocation
-        // would still find its keys, and create one revision more than its reply says.
+        // would still find its keys, and create one revision more than its reply says. `others` has
+        // the expiry of a lease only if that lease has keys.
         if let Some(Request::LeaseRevoke { id }) = self.request(creator)
             && others.contains(&Candidate::Expiry(*id))
         {
             others.retain(|other| !matches!(other, Candidate::Expiry(_)));
         }
+        // Each further candidate is a branch to backtrack over, so keep only those that can lead to
+        // another result than `creator`.
         let mut candidates = vec![Candidate::Answered(creator)];
         for other in members.map(Candidate::Answered).chain(others) {
             if self.is_alternative(store, other, creator, &created, group) {
@@ -228,6 +237,18 @@ impl<'a> Replay<'a> {
         candidates
     }
 
+    /// The members that may have created the group's revision without saying so.
+    fn possible_creators(&self, group: Group<'_>) -> Vec<u32> {
+        let mut creators = Vec::new();
+        for member in group.members {
+            // All other members saw the revision, so its creator must come before them.
+            if member.role == Role::PossibleCreator && self.may_be_first(member.operation, group) {
+                creators.push(member.operation);
+            }
+        }
+        creators
+    }
+
     /// Whether no member of its group has to come before the operation `i`.
     fn may_be_first(&self, i: u32, group: Group<'_>) -> bool {
         let operation = &self.history.operations[i as usize];
@@ -235,14 +256,16 @@ impl<'a> Replay<'a> {
             let other = &self.history.operations[member.operation as usize];
             match self.binds {
                 Binds::RealTime => other.precedes(operation),
+                // The history is sorted by invocation, so positions give each process's order.
                 Binds::Session => other.process == operation.process && member.operation < i,
             }
         })
     }
 
-    /// Whether `other` is worth trying for a gap that the member `creator` can fill. It is if
-    /// `creator` can follow it with the same reply, and the keys then differ from those after
-    /// `creator` went first. `created` is the store after `creator` alone.
+    /// Whether `other` is worth trying for a gap that the member `creator` can fill. `created` is
+    /// the store after `creator` has filled it. `other` is worth trying if both of these hold:
+    /// - After `other` has filled the gap, `creator` can still get its recorded reply.
+    /// - The keys then differ from the keys that result if `creator` fills the gap.
     ///
     /// For example, a lease may have expired just before its revocation, but the same keys are gone
     /// either way. If that were a choice, each revocation would double the time to find a
@@ -334,31 +357,31 @@ impl<'a> Replay<'a> {
     fn fill_gap(&mut self, store: &mut Store, group: usize) -> Result<(), Evidence> {
         let revision = store.revision + 1;
         let mut untried = self.candidates(store, self.groups[group]);
-        untried.reverse();
-        // A single candidate is no choice, so the store need not be copied.
-        if let [only] = untried[..] {
-            if self.try_candidate(store, only, group) {
-                return Ok(());
-            }
-            // The failed attempt may have left the store half changed. The choice below gets no
-            // candidates, so its copy of that store is never used, and the gap is reported.
-            untried.clear();
-        }
-        self.choices.push(Choice {
-            group,
-            store: store.clone(),
-            change_log_len: self.change_log.len(),
-            order_len: self.order.len(),
-            used_len: self.used.len(),
-            untried,
-        });
-        if self.try_next_candidate(store) {
+        let is_filled = if let [only] = untried[..] {
+            // A single candidate is no choice, so the store need not be copied. If the candidate
+            // fails, backtracking restores the store from an earlier choice.
+            self.try_candidate(store, only, group)
+        } else {
+            // A choice takes its candidates from the end of the list.
+            untried.reverse();
+            self.choices.push(Choice {
+                group,
+                store: store.clone(),
+                change_log_len: self.change_log.len(),
+                order_len: self.order.len(),
+                used_len: self.used.len(),
+                untried,
+            });
+            self.try_next_candidate(store)
+        };
+        if is_filled {
             return Ok(());
         }
         let reason = format!(
             "revision {revision} must have been made by someone, but no operation of unknown \
              outcome can have made it"
         );
+        // The revision in this member's reply shows that the gap exists.
         let operations = vec![self.groups[group].members[0].operation];
         Err(Evidence { operations, reason, ..Evidence::default() })
     }

@@ -48,27 +48,30 @@ pub fn check(
     let replay = |origin| Replay::new(history, &ranking, binds, origin).run(budget);
     let origin = origin(history);
     let verdict = replay(origin);
-    if verdict.decided() != Some(true)
-        && let Some(earlier) = earlier_origin(history, &ranking, origin)
-    {
-        // The history is violated only if it is violated from both origins.
-        let from_earlier = replay(earlier);
-        if from_earlier.decided() != Some(false) {
-            return Some(from_earlier);
-        }
+    if matches!(verdict, Verdict::Holds(_)) {
+        return Some(verdict);
     }
-    Some(verdict)
+    let Some(earlier) = earlier_origin(history, &ranking, origin) else { return Some(verdict) };
+    match replay(earlier) {
+        // The history is violated only if it is violated from both origins. So the first verdict
+        // stands, whether it is a violation or undecided.
+        Verdict::Violated(_) => Some(verdict),
+        holds_or_undecided => Some(holds_or_undecided),
+    }
 }
 
 /// The origin one revision before `origin`, if a transaction may have created the first revision
-/// without saying so. A deletion needs no such origin: it can be replayed without creating a
-/// revision, which a put cannot.
+/// without saying so.
 ///
 /// For example, the first reply is that of a transaction at revision 7, and does not say which
 /// branch ran. The function `origin` then starts the store at 7. But if the branch had a put, the
 /// store was at 6, and a replay from 7 would make one revision too many.
+///
+/// A deletion whose reply lacks its count needs no earlier origin. The contents at 7 are unknown,
+/// so the replay can assume that the deletion found no key, and created no revision.
 fn earlier_origin(history: &History, ranking: &Ranking, origin: Origin) -> Option<Origin> {
-    // A fresh store has no earlier revision.
+    // A *fresh* store is new and empty, and has no earlier revision. Any other store began the
+    // history at the revision `first`, with unknown contents.
     let Origin::Unknown(first) = origin else { return None };
     // A transaction is *open* here if its reply leaves open whether it changed the store.
     let is_open_transaction = |ranked: &Ranked| {
@@ -96,6 +99,7 @@ pub fn origin(history: &History) -> Origin {
     for operation in &history.operations {
         let Call::Etcd(request) = &operation.call else { continue };
         match &operation.outcome {
+            // Revisions start at 1, so a lower number means that none was recorded.
             Outcome::Ok(Reply::Etcd(reply)) if reply.revision > 0 => {
                 // An operation that certainly changed the store found it one revision earlier. If
                 // the reply leaves that open, the operation is assumed to have changed nothing.
@@ -109,11 +113,16 @@ pub fn origin(history: &History) -> Origin {
             _ => {}
         }
     }
+    // If no reply has a revision, nothing suggests earlier contents.
+    if lowest == i64::MAX {
+        return Origin::Fresh;
+    }
     // A fresh store is at revision 1, and each operation of unknown outcome may have added one.
-    // Expiries need no count of their own. If the history granted a lease that expired before
-    // `lowest`, the grant has an unknown outcome, or its reply would have lowered `lowest`. That
-    // grant is counted, although it creates no revision itself. `lowest` is still `i64::MAX` if no
-    // reply has a revision, and then nothing suggests earlier contents.
-    let can_be_fresh = lowest == i64::MAX || lowest <= 1 + unknown_changes;
+    //
+    // The expiry of a lease adds one too, but needs no count of its own. Suppose that a lease
+    // expired before `lowest`. Its grant came earlier still, so an answer to the grant would have
+    // lowered `lowest`. The grant therefore has an unknown outcome, and is among `unknown_changes`.
+    // A grant creates no revision, so its count is left for the expiry.
+    let can_be_fresh = lowest <= 1 + unknown_changes;
     if can_be_fresh { Origin::Fresh } else { Origin::Unknown(lowest) }
 }

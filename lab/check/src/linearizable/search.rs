@@ -4,7 +4,8 @@
 //! The search goes through the completions in order of time, and builds an order of the operations.
 //! An operation is *open* from its invocation to its completion. Any open operation whose reply the
 //! model allows may be *placed* next in the order. A completion can be *passed* once its operation
-//! is placed. The history is linearizable exactly if all completions can be passed.
+//! is placed. The history is linearizable exactly if all completions can be passed. The work is
+//! counted in *steps*: attempts to place an operation.
 //!
 //! For example, writes of 1 and 2 overlap, and a later read returns 1. The order "1, 2" passes the
 //! completions of both writes, but cannot place the read. The search backtracks and finds "2, 1".
@@ -14,14 +15,18 @@
 //! explored twice (Lowe). One takes some twenty bytes, because states are numbered, and the set has
 //! a bit only for each open operation.
 //!
+//! An operation of *unknown outcome*, such as one that timed out, has no completion. It stays open
+//! for ever, and may be placed, but need not be.
+//!
 //! Four rules prune branches. Each keeps at least one linearization if there is any:
 //! 1. An operation that only reads, and agrees with the state, is placed at once. Placing it
 //!    earlier changes nothing for the others.
 //! 2. Equal operations of unknown outcome are placed in order of invocation. The earlier one can
 //!    always stand in for the later one.
 //! 3. An operation of unknown outcome is not placed if the next operation leads to the same state
-//!    without it.
-//! 4. An operation of unknown outcome that only reads is never placed.
+//!    without it. For example, a write of unknown outcome is useless just before another write.
+//! 4. An operation of unknown outcome that only reads is never placed. It changes no state, and has
+//!    no reply to explain.
 //!
 //! The search also *looks ahead* to the next read to complete. A *reset* is an operation that can
 //! make that read's reply possible again, such as a write of the value that it returned
@@ -55,7 +60,8 @@ pub fn search<M: Model>(model: &M, entries: &[Entry<'_, M>], budget: &Budget<'_>
 /// over before they would be of use.
 pub(super) const STEPS_ALONE_MAX: u64 = 200_000;
 
-/// Searches on one thread for `steps_alone` steps, and then on as many as the budget allows.
+/// Searches on one thread for `steps_alone` steps, and then on as many as the budget allows. Tests
+/// choose `steps_alone` to compare the parallel search with the search on one thread.
 pub(super) fn search_alone_for<M: Model>(
     steps_alone: u64,
     model: &M,
@@ -80,6 +86,8 @@ fn search_plan<'a>(
         65..=128 => run(Searcher::<2>::new(plan, states), steps_alone, budget),
         129..=256 => run(Searcher::<4>::new(plan, states), steps_alone, budget),
         257..=OPEN_MAX => run(Searcher::<16>::new(plan, states), steps_alone, budget),
+        // Not even the widest configuration has a bit for each open operation. This is reported as
+        // the memory limit, with no completion passed.
         _ => plan.exhausted(Limit::Memory, 0),
     }
 }

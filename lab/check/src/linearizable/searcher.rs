@@ -11,7 +11,9 @@
 //! completion, and its *slot* is the bit that says whether it is placed. A *configuration* is a
 //! stage, these bits, and the model's state. Entries with the same call and reply form a *class*.
 //!
-//! `search.rs` has the idea and the numbered rules.
+//! An entry of *unknown outcome* has no completion, so it may be placed, but need not be. States
+//! are numbers, and `NO_STATE` stands for none. The *rules* that prune branches are explained where
+//! they apply, with the numbers that they have in `search.rs`.
 
 use std::mem::take;
 
@@ -26,8 +28,8 @@ use super::tables::{SharedVisited, Visited};
 use super::transitions::Transitions;
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
 
-/// Large states could fill the memory between two regular checks of the budget. So it is also
-/// checked whenever the states have grown by one part in this many of the memory limit.
+/// Large states could fill the memory between two regular checks of the budget. So the budget is
+/// also checked whenever the states have grown by the memory limit divided by this number.
 pub(super) const MEMORY_CHECKS: usize = 64;
 
 /// A configuration on the stack, whose branches are being explored.
@@ -127,6 +129,7 @@ impl<'a, const W: usize> Searcher<'a, W> {
     /// Searches from the start. If the budget has more threads, it stops after `steps_alone` steps.
     pub(super) fn run(&mut self, steps_alone: u64, budget: &Budget<'_>) -> SoloRun<W> {
         let mut initial = Configuration::initial(self.transitions.initial());
+        // The start may also be a dead end. It is explored all the same, which finds no order.
         if let Settled::Linearized = self.settle(&mut initial) {
             return SoloRun::Finished(Search::Linearization(take(&mut self.order)));
         }
@@ -159,6 +162,7 @@ impl<'a, const W: usize> Searcher<'a, W> {
     /// Explores the next branch of the top frame, or pops that frame if it has no branch left.
     #[inline]
     pub(super) fn advance(&mut self, stack: &mut Vec<Frame<W>>) -> Advance {
+        // The callers stop at an empty stack, so there is always a frame.
         let Some(frame) = stack.last_mut() else { return Advance::Undecided };
         let Frame { at, next_branch: branch, order_len } = *frame;
         frame.next_branch += 1;
@@ -207,8 +211,11 @@ impl<'a, const W: usize> Searcher<'a, W> {
         if is_unknown && state == at.state {
             return None;
         }
-        // Rule 3. Another branch reaches this state without using up the previous entry, as when a
-        // write of unknown outcome is overwritten at once.
+        // Rule 3: drop the branch if the previous entry has an unknown outcome, and makes no
+        // difference to this one. For example, a write of 1 of unknown outcome is overwritten at
+        // once by a write of 2. Another branch places only the write of 2, and reaches the same
+        // state with the write of 1 still available. `state_before_unknown` is the state before the
+        // previous entry if that entry has an unknown outcome, and `NO_STATE` otherwise.
         let previous_is_needless = at.state_before_unknown != NO_STATE
             && self.state_after(at.state_before_unknown, entry) == state;
         if previous_is_needless {
@@ -222,8 +229,11 @@ impl<'a, const W: usize> Searcher<'a, W> {
         Some(next)
     }
 
-    /// Rule 2: the earliest unplaced entry of a class of unknown outcome, if it has been invoked.
-    /// Trying the others too would turn k equal entries into 2^k configurations.
+    /// The entry to try for a class of unknown outcome; `None` if there is no such class, or if all
+    /// its entries are placed or not yet invoked.
+    ///
+    /// Rule 2: only the earliest unplaced entry is tried, because it can stand in for any later
+    /// one. Trying the others too would turn k equal entries into 2^k configurations.
     fn next_unknown(&self, at: &Configuration<W>, class: usize) -> Option<u32> {
         let slots = &self.plan.entries.slot;
         let class = self.plan.unknown_classes.get(class)?;
@@ -242,6 +252,7 @@ impl<'a, const W: usize> Searcher<'a, W> {
     /// reads. Then it records the configuration as visited.
     fn settle(&mut self, at: &mut Configuration<W>) -> Settled {
         loop {
+            // Progress is recorded before any pruning, because a dead end has come this far too.
             if at.stage > self.furthest.stage {
                 self.furthest.stage = at.stage;
                 self.furthest.order.clone_from(&self.order);
@@ -303,6 +314,8 @@ impl<'a, const W: usize> Searcher<'a, W> {
     fn is_dead_end(&mut self, at: &Configuration<W>) -> bool {
         let Some(read) = self.next_unplaced_read(at) else { return false };
         let states = self.transitions.states();
+        // For example, appends can turn the text "a" into a reply of "ab". For a reply of "b" it
+        // takes a reset, such as a write of "b".
         if states.can_lead_to(at.state, read) {
             return false;
         }
@@ -311,7 +324,8 @@ impl<'a, const W: usize> Searcher<'a, W> {
         resets.iter().all(|&reset| at.has_placed_entry(plan, reset))
     }
 
-    /// Of the reads that are not placed, the one that completes first.
+    /// Of the reads that are not placed, the one that completes first. For a long history the plan
+    /// lists no reads, which turns the look-ahead off.
     fn next_unplaced_read(&self, at: &Configuration<W>) -> Option<u32> {
         let mut stage = self.plan.next_read[at.stage as usize];
         while stage != NO_STAGE {

@@ -4,6 +4,9 @@
 //! its add to its remove. The later steps need one lifetime for each element, so they *decline* if
 //! an element is added or removed twice, and leave the verdict to the search. Operations are named
 //! by their positions in the history.
+//!
+//! Some sets answer an add or a remove with a `Reply::Flag`, which says whether the operation
+//! changed the set. Other sets only acknowledge the operation.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -60,8 +63,8 @@ impl Elements {
                 // A failed operation had no effect. Removes are paired below, and `set_reads`
                 // collects the other reads.
                 (_, Outcome::Failed) | (Call::Read | Call::Remove(_), _) => {}
-                // Such an add changed nothing, and is a read of one element. The later steps handle
-                // only reads of all members.
+                // This add found its element in the set, so it is really a read of one element. The
+                // later steps handle only reads of all members.
                 (Call::Add(_), Outcome::Ok(Reply::Flag(false))) => {
                     return Err(Checked::Declined("an add reported that the element was there"));
                 }
@@ -97,25 +100,28 @@ impl Elements {
 
     fn record_remove(&mut self, history: &History, value: Value, i: u32) -> Result<(), Checked> {
         let remove = &history.operations[i as usize];
-        // Such a reply is a read of one element, which could belong before or after its lifetime.
+        // A remove that did not find its element is really a read of one element. It could belong
+        // before the element's lifetime or after it, and the later steps do not try both.
         if matches!(remove.outcome, Outcome::Ok(Reply::Flag(false))) {
             return Err(Checked::Declined("a remove reported that the element was not there"));
         }
         let is_confirmed = matches!(remove.outcome, Outcome::Ok(Reply::Flag(true)));
-        let lifetime = match self.lifetimes.get_mut(&value) {
-            Some(lifetime) if !remove.precedes(&history.operations[lifetime.add as usize]) => {
-                lifetime
+        let removable = self
+            .lifetimes
+            .get_mut(&value)
+            .filter(|lifetime| !remove.precedes(&history.operations[lifetime.add as usize]));
+        let Some(lifetime) = removable else {
+            // The element was never added, or only after the remove had completed. So the remove
+            // cannot have found it.
+            if is_confirmed {
+                return Err(Checked::Impossible(Impossible::among(vec![i])));
             }
-            // The element was never added, or only later. So the remove cannot have found it.
-            _ if is_confirmed => return Err(Checked::Impossible(Impossible::among(vec![i]))),
-            _ => {
-                // The remove had no effect. The final order must have every answered operation, but
-                // can leave out one of unknown outcome.
-                if remove.is_ok() {
-                    self.no_ops.push(i);
-                }
-                return Ok(());
+            // The remove had no effect. The final order must have every answered operation, but can
+            // leave out one of unknown outcome.
+            if remove.is_ok() {
+                self.no_ops.push(i);
             }
+            return Ok(());
         };
         if lifetime.remove.is_some() {
             return Err(Checked::Declined("an element was removed twice"));

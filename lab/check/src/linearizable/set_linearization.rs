@@ -1,7 +1,9 @@
 //! Builds the linearization of a set from the moments of its reads: the last step of `sets`.
 //!
 //! The earlier steps have ordered the reads, and given each a *moment* at which it takes effect.
-//! Each element has one add and at most one remove, which together are its *lifetime*.
+//! Each element has one add and at most one remove, which together are its *lifetime*. If no read
+//! shows an element, no moment lies strictly between its add's completion and its remove's
+//! invocation.
 //!
 //! The reads divide time into *gaps*: gap k lies just before read k, and the last gap after all
 //! reads. Each add and remove goes into a gap. Within a gap no read can tell the operations apart,
@@ -15,6 +17,7 @@ use crate::history::{Call, History, Time};
 struct Place {
     /// 2k for an operation in gap k, and 2k + 1 for read k.
     slot: usize,
+    /// The earliest time at which the operation can take effect.
     time: Time,
     /// At equal times an element's add must come before its remove.
     is_remove: bool,
@@ -77,7 +80,8 @@ impl Places<'_> {
         let is_certainly_added =
             add.is_ok() || lifetime.shown.is_some() || lifetime.is_remove_confirmed;
         if !is_certainly_added {
-            // Leave the add out. An answered remove must still be in the order.
+            // The add has an unknown outcome, and nothing depends on it, so leave it out. An
+            // answered remove must still be in the order, where it has no effect.
             if let Some(remove) = lifetime.remove
                 && operations[remove as usize].is_ok()
             {
@@ -85,8 +89,8 @@ impl Places<'_> {
             }
             return;
         }
-        // The earliest time at which the remove can follow the add. Without a remove, it is a time
-        // that sets no bound below.
+        // The earliest time at which the remove can follow the add. Without a remove it is
+        // `Time::MAX`, which the `min` below ignores.
         let remove_time = match lifetime.remove {
             Some(remove) => operations[remove as usize].invoked.max(add.invoked),
             None => Time::MAX,
@@ -96,8 +100,9 @@ impl Places<'_> {
             // after the last.
             Some(shown) => (shown.first as usize, shown.last as usize + 1),
             None => {
-                // No read may see the element, so both operations share a gap. The add waits until
-                // it completes, or until the remove can follow it at once.
+                // No read may see the element, so both operations must share a gap. If they
+                // overlap, both take effect at `remove_time`. Otherwise the add waits until it
+                // completes, and no read has its moment between then and `remove_time`.
                 let gap = self.gap_at(add.completed.min(remove_time));
                 (gap, gap)
             }

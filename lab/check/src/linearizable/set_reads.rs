@@ -5,8 +5,9 @@
 //! that only one of them shows. For example, if 3 is never removed, the read without 3 comes first.
 //! If no element decides, the order is a guess.
 //!
-//! This is an insertion sort from the order of completion. A read is compared only with reads that
-//! it overlaps, and a comparison is linear in the size of both replies.
+//! This is an insertion sort. It starts from the order of completion, which agrees with real time,
+//! and swaps only reads that overlap, so the result agrees with real time too. A comparison is
+//! linear in the size of both replies.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
@@ -27,6 +28,7 @@ pub(super) struct ReadOrder {
 /// Orders the reads among the operations `part`.
 pub(super) fn order(history: &History, part: &[u32], elements: &Elements) -> ReadOrder {
     let operations = &history.operations;
+    // A read that failed, or whose result is unknown, has no members to compare.
     let shows_members = |&i: &u32| matches!(operations[i as usize].reply(), Some(Reply::Values(_)));
     let mut reads: Vec<u32> = part.iter().copied().filter(shows_members).collect();
     sort::by_key(&mut reads, |&i| operations[i as usize].completed);
@@ -42,6 +44,7 @@ pub(super) fn order(history: &History, part: &[u32], elements: &Elements) -> Rea
             match may_come_first(history, elements, previous, read) {
                 Some(true) => break,
                 Some(false) => reads.swap(index - 1, index),
+                // Guess that the read that completed first also took effect first.
                 None => {
                     is_guess = true;
                     break;
@@ -53,7 +56,7 @@ pub(super) fn order(history: &History, part: &[u32], elements: &Elements) -> Rea
 }
 
 /// Whether the read `one` belongs before the read `other`; `None` if their members do not decide.
-/// Reads with the same members may have either order.
+/// Reads with the same members may have either order, so they keep theirs, and that is no guess.
 fn may_come_first(
     history: &History,
     elements: &Elements,
@@ -66,13 +69,14 @@ fn may_come_first(
     }
     let in_one: HashSet<Value, FixedState> = members(one).iter().copied().collect();
     let in_other: HashSet<Value, FixedState> = members(other).iter().copied().collect();
-    // A read that lacks an element comes after a read that shows it if the element was already
-    // removed, and before that read if it was not yet added.
+    // `one` shows an element that `other` lacks. So `one` comes first if `other` lacks it because
+    // it was already removed, and second if it was not yet added.
     for &value in members(one).iter().filter(|value| !in_other.contains(*value)) {
         if let Some(absence) = why_absent(history, elements, value, other) {
             return Some(absence == Absence::AlreadyRemoved);
         }
     }
+    // `other` shows an element that `one` lacks, so the two reasons have the opposite effect.
     for &value in members(other).iter().filter(|value| !in_one.contains(*value)) {
         if let Some(absence) = why_absent(history, elements, value, one) {
             return Some(absence == Absence::NotYetAdded);
@@ -98,6 +102,7 @@ fn why_absent(
 ) -> Option<Absence> {
     // An element that was never added orders nothing. `sets` reports the read that shows it.
     let lifetime = elements.lifetimes.get(&value)?;
+    // A remove can explain the absence only if it was invoked by the time the read completed.
     let can_be_removed =
         lifetime.remove.is_some_and(|remove| !read.precedes(&history.operations[remove as usize]));
     if !can_be_removed {

@@ -28,26 +28,20 @@ use crate::history::{Call, History, NEVER, Time, Value};
 /// Operations that contradict one another.
 type Conflict = Vec<u32>;
 
-/// Judges the operations `part` of one set.
+/// Judges the operations `part` of one set. The result is a linearization, a violation, or
+/// `Declined` if this algorithm cannot decide, which leaves the verdict to the general search.
 pub(super) fn judge(history: &History, part: &[u32]) -> Checked {
     let mut elements = match Elements::of(history, part) {
         Ok(elements) => elements,
         Err(checked) => return checked,
     };
+    // The order is a guess if two reads overlap, and their members do not say which came first.
     let ReadOrder { reads, is_guess } = set_reads::order(history, part, &elements);
     // These conflicts do not depend on the order of the reads, so they count even after a guess.
     if let Err(conflict) = mark_shown(history, &reads, &mut elements) {
         return Checked::Impossible(Impossible::among(conflict));
     }
-    // A remove may have come before the add that it overlaps, and so have had no effect. If a later
-    // read lacks the element, the remove did have an effect. But if the last read shows the
-    // element, the remove came either after that read or before the add. The schedule assumes the
-    // former, and could report a violation that is none.
-    let has_ambiguous_remove = elements.lifetimes.values().any(|lifetime| {
-        lifetime.may_outlive_remove
-            && lifetime.shown.is_some_and(|shown| shown.last as usize + 1 == reads.len())
-    });
-    if has_ambiguous_remove {
+    if elements.lifetimes.values().any(|lifetime| has_ambiguous_remove(lifetime, reads.len())) {
         return Checked::Declined("an element was added and removed at the same time");
     }
     match Schedule::of(history, &reads, &elements).and_then(|schedule| schedule.moments()) {
@@ -56,6 +50,18 @@ pub(super) fn judge(history: &History, part: &[u32]) -> Checked {
         Err(_) if is_guess => Checked::Declined("reads at the same time show different members"),
         Err(conflict) => Checked::Impossible(Impossible::among(conflict)),
     }
+}
+
+/// Whether an element's remove could belong either before its add or after all reads. The schedule
+/// tries only the latter, and so could report a violation that is none.
+///
+/// For example, an add and a remove of 1 overlap, and a later read shows 1. That is correct if the
+/// remove came first, and had no effect. If instead the last read lacks the element that an earlier
+/// read shows, the remove did have an effect, and so certainly followed the add.
+fn has_ambiguous_remove(lifetime: &Lifetime, read_count: usize) -> bool {
+    let is_in_last_read = lifetime.shown.is_some_and(|shown| shown.last as usize + 1 == read_count);
+    // `may_outlive_remove` means that neither real time nor a reply puts the remove after the add.
+    lifetime.may_outlive_remove && is_in_last_read
 }
 
 /// Records which reads show each element. A read is impossible in any order if it shows an element
@@ -116,8 +122,8 @@ struct Schedule<'a> {
 }
 
 impl<'a> Schedule<'a> {
-    /// Collects the constraints, or finds an element that the ordered reads contradict at any
-    /// times.
+    /// Collects the constraints. The error concerns an element that contradicts this order of the
+    /// reads, whatever their moments are.
     fn of(
         history: &'a History,
         reads: &'a [u32],
@@ -148,6 +154,7 @@ impl<'a> Schedule<'a> {
         if !add.is_ok() {
             return;
         }
+        // Without a remove, the element stays for ever, so no read can follow the add's completion.
         let end = lifetime.remove.map_or(NEVER, |remove| operations[remove as usize].invoked);
         self.hidden.push(Hidden { lifetime, stay: Interval { start: add.completed, end } });
     }
@@ -203,9 +210,10 @@ impl<'a> Schedule<'a> {
         // keeps no read away. The *cover* is the union of all other stays.
         let cover = Cover::of(stays.filter(|stay| stay.start < stay.end).collect());
         let mut moments = Vec::with_capacity(self.reads.len());
-        // Moments never decrease, so a bound on one read also holds for all later reads. The
-        // evidence needs the read on which the bound was first imposed. Both start as placeholders,
-        // which the bound of the first read replaces.
+        // Moments never decrease, so a lower bound on one read also holds for all later reads.
+        // `earliest` is the strictest such bound so far. `bounded_read` is the read on which it was
+        // imposed, and which the evidence needs to link the bound to a later read. Both variables
+        // start as placeholders, which the first read replaces.
         let mut earliest = Bound { time: Time::MIN, operation: 0 };
         let mut bounded_read = 0;
         for (index, &read) in self.reads.iter().enumerate() {
@@ -262,7 +270,8 @@ impl<'a> Schedule<'a> {
         for operation in conflict.clone() {
             let value = match self.history.operations[operation as usize].call {
                 Call::Add(value) | Call::Remove(value) => value,
-                // A read has no element. Nil finds no lifetime, unless nil was added to the set.
+                // A read has no element, and nil normally finds no lifetime. If nil was added to
+                // the set, the evidence merely cites that element too.
                 _ => Value::NIL,
             };
             if let Some(lifetime) = self.elements.lifetimes.get(&value) {

@@ -36,15 +36,16 @@ pub(super) trait StateSpace<'a> {
     /// Whether `state` can lead to the reply of the entry `read` without a reset
     /// ([`Model::can_lead_to`]). It is always true for a read without a reply.
     fn can_lead_to(&self, state: u32, read: u32) -> bool;
-    /// The resets of `read`: the entries among `changes` that can precede it and make its reply
-    /// possible ([`Model::resets_to`]). `read` must have a reply. The search asks only after
-    /// `can_lead_to` was false, which ensures that.
+    /// The resets of `read`: the entries that can precede it and make its reply possible
+    /// ([`Model::resets_to`]). `changes` lists all entries that may change the state. `read` must
+    /// have a reply. The search asks only after `can_lead_to` was false, which ensures that.
     fn resets(&self, changes: &[u32], read: u32) -> Vec<u32>;
     /// Learns the states that other threads have numbered.
     fn catch_up(&mut self);
     /// How many states this thread knows. Their numbers count from 0.
     fn count(&self) -> usize;
-    /// The bytes that the states own on the heap ([`Model::held`]).
+    /// The bytes that the states own on the heap ([`Model::held`]). This part of `memory` can grow
+    /// by much in one step, so the search watches it between its regular checks of the budget.
     fn heap_bytes(&self) -> usize;
     /// All bytes of the states and their index.
     fn memory(&self) -> usize;
@@ -192,6 +193,8 @@ impl<S: Clone + Eq + Hash> Interner<S> {
             Some(number) => number,
             None => common.add(state),
         };
+        // A state's number is its index in `states`. So this thread needs the new state, and also
+        // every state that other threads have numbered before it.
         self.copy_new_states(&common);
         number
     }
@@ -220,6 +223,7 @@ impl<S: Clone + Eq + Hash> Interner<S> {
 
     fn memory(&self) -> usize {
         let list = self.states.capacity() * size_of::<S>();
+        // The index is counted with the room that it needs for a moment while it doubles.
         self.heap_bytes + list + growing_table_bytes::<u32>(self.index.capacity())
     }
 }

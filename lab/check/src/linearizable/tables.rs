@@ -89,8 +89,9 @@ impl<T: Hash + Eq> SharedVisited<T> {
     }
 }
 
-/// Chooses a shard by middle bits of the hash. A table uses the lowest bits and the highest seven,
-/// and its items would collide if they all agreed in those. The shift by 40 avoids both.
+/// Chooses a shard by the bits of the hash from bit 40 on. All items of a shard agree in the bits
+/// that chose it. A `HashTable` tells its items apart by the lowest bits and the highest seven, so
+/// choosing by any of those would make the items collide.
 #[inline]
 fn shard_index(hash: u64, shards: usize) -> usize {
     (hash >> 40) as usize % shards
@@ -116,8 +117,8 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The bytes of a hash table with this capacity. It keeps an eighth of its buckets free, and has a
-/// control byte for each bucket.
+/// The bytes of a hash table with this capacity. The table keeps an eighth of its buckets free, has
+/// a power of two of them, and adds a control byte to each. An empty table allocates nothing.
 pub(super) fn table_bytes<T>(capacity: usize) -> usize {
     if capacity == 0 {
         return 0;
@@ -127,12 +128,15 @@ pub(super) fn table_bytes<T>(capacity: usize) -> usize {
 }
 
 /// The bytes that such a table needs while it grows: its own, and twice as many for the new table.
+/// This is for large tables without shards. The sets above count only `table_bytes`, because the
+/// growth of one shard is a small part of the whole.
 pub(super) fn growing_table_bytes<T>(capacity: usize) -> usize {
     3 * table_bytes::<T>(capacity)
 }
 
 /// An estimate of the memory that an allocation of `bytes` takes. It assumes an allocator with a
-/// header of 8 bytes, an alignment of 16, and a least size of 32.
+/// header of 8 bytes, an alignment of 16, and a least size of 32. An empty box or vector allocates
+/// nothing.
 pub(super) fn allocation_bytes(bytes: usize) -> usize {
     if bytes == 0 {
         return 0;

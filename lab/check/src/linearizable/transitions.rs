@@ -22,7 +22,8 @@ const DENSE_CLASSES_MAX: usize = 512;
 
 /// The known states, and the transition of each class from each state.
 ///
-/// Invariant: `dense` has a row for every known state.
+/// Invariant: `dense` has a row for every known state, so `step` never meets a missing row. If
+/// `sparse` is used instead, the rows have length 0.
 pub(super) struct Transitions<'a> {
     states: Box<dyn StateSpace<'a> + 'a>,
     /// The length of a row of `dense`: the number of classes, or 0 if `sparse` is used instead.
@@ -120,7 +121,8 @@ impl<'a> Transitions<'a> {
     }
 
     /// The part of [`Self::memory`] that a few steps can enlarge by much. It is cheap to compute,
-    /// so the search watches it at every step.
+    /// so the search watches it at every step. A new state may be large, and adds a whole row to
+    /// `dense`. `sparse` is left out, because each cached transition adds only one item to it.
     pub(super) fn state_bytes(&self) -> usize {
         self.heap_bytes + self.dense.len() * size_of::<u32>()
     }

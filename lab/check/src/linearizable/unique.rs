@@ -6,8 +6,9 @@
 //! writes the next with nothing in between, so it joins both values into a *chain* in one block.
 //! For example, one block is: write 1, the reads of 1, compare-and-set from 1 to 2, the reads of 2.
 //!
-//! A write of unknown outcome is placed only if its value was seen. Leaving out a write that nobody
-//! saw is always safe.
+//! A write of unknown outcome is placed only if its value was *seen*: returned by a read, or
+//! expected by a successful compare-and-set. No reply depends on a write that nobody saw, so
+//! leaving it out is always safe.
 //!
 //! This step takes linear time. `blocks` has the rest of the algorithm, and its sources.
 
@@ -68,12 +69,13 @@ pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplac
             // A read without a recorded value fits anywhere. All other calls were declined above.
             _ => continue,
         };
-        // No reply depends on a write that nobody saw, so assume that it never took effect.
-        if operation.is_unknown() && register.values[&value].seen_by.is_none() {
+        // An operation of unknown outcome is a writer here, so its value is in the table.
+        let is_unseen_write = operation.is_unknown() && register.values[&value].seen_by.is_none();
+        if is_unseen_write {
             continue;
         }
-        // A value without a place comes from a cycle of compare-and-sets, so none can have written
-        // it.
+        // A value has no place if it comes from a cycle of compare-and-sets, such as from 1 to 2
+        // and from 2 to 1. Neither can succeed first, so the register never held the value.
         let Some(link) = register.link_of(value) else { return Err(Unplaced::among(vec![i])) };
         // Each value of a chain has two positions: one for its write, and the next for its reads.
         let is_read = matches!(operation.call, Call::Read);
@@ -95,7 +97,8 @@ impl<'a> Register<'a> {
             let operation = &history.operations[i as usize];
             let (value, previous) = match (&operation.call, &operation.outcome) {
                 (_, Outcome::Failed) | (Call::Read, _) => continue,
-                // This reply only excludes one value, so it does not name the operation's block.
+                // The comparison failed. That only shows that the register did not hold the
+                // expected value, so the operation could belong to many blocks.
                 (Call::Cas { .. }, Outcome::Ok(Reply::Flag(false))) => {
                     return Err(Unplaced::Declined("a failed comparison was answered"));
                 }
@@ -118,6 +121,7 @@ impl<'a> Register<'a> {
             let operation = &self.history.operations[i as usize];
             match (&operation.call, &operation.outcome) {
                 (Call::Read, Outcome::Ok(Reply::Value(value))) => self.mark_seen(*value, i)?,
+                // `with_writers` has declined any failed comparison, so this one succeeded.
                 (Call::Cas { .. }, Outcome::Ok(_)) => self.succeeded.push(i),
                 // A compare-and-set of unknown outcome proves nothing until its own value is seen.
                 _ => {}
@@ -137,13 +141,14 @@ impl<'a> Register<'a> {
             return Ok(());
         };
         match self.values.get(&expected).and_then(|value| value.replaced_by) {
-            // An operation does not contradict itself.
+            // Only a safeguard: each compare-and-set is queued once, and cannot contradict itself.
             Some(other) if other == cas => return Ok(()),
             // The value is written only once, so it cannot be replaced twice.
             Some(other) => return Err(Unplaced::among(vec![other, cas])),
             None => {}
         }
         self.mark_seen(expected, cas)?;
+        // `mark_seen` has just found the value, so this lookup succeeds.
         if let Some(value) = self.values.get_mut(&expected) {
             value.replaced_by = Some(cas);
         }
@@ -210,7 +215,8 @@ impl<'a> Register<'a> {
             unlinked.push(current);
             current = previous;
         };
-        // Remember the places on the way, so that no chain is walked twice.
+        // Remember the places on the way, so that no chain is walked twice. The walk has found each
+        // of these values in the table, so the `?` never returns.
         for value in unlinked.into_iter().rev() {
             link.depth += 1;
             self.values.get_mut(&value)?.link = Some(link);
