@@ -1,8 +1,9 @@
 //! Finds names that look alike to a person, but that the checker takes for different ones.
 //!
 //! A history with the keys `cart` and `Cart` was probably typed by hand, with a slip. The checker
-//! sees two registers, and its verdict is about another history than the author meant. The builder
-//! warns about such pairs; it does not merge them.
+//! sees two registers, and its verdict is about another history than the author meant. The code
+//! that builds a history warns about such pairs, but does not merge them. One example is enough for
+//! a warning, so each function here stops at the first.
 //!
 //! Each name is reduced to a *plain* form, without capitals, surrounding white space or a final
 //! full stop, and with one spelling for letters that look the same. Two names look alike if their
@@ -46,6 +47,8 @@ pub(crate) fn value_with_no_break_space(history: &History) -> Option<&str> {
     None
 }
 
+/// The first two names with the same plain form. The table holds each name only once, so the two
+/// are spelled differently.
 fn first_alike_pair(names: &Table, to_plain: fn(&str) -> String) -> Option<(String, String)> {
     if names.len() > KEYS_MAX {
         return None;
@@ -68,6 +71,7 @@ fn plain_process(name: &str) -> String {
     let mut letters = name.chars();
     // The first character is the name's letter. Only the rest can be a mistyped number.
     let first = letters.next();
+    // The name is in small letters by now, so `i` and `o` also stand for `I` and `O`.
     let as_digit = |letter| match letter {
         'l' | 'i' => '1',
         'o' => '0',
@@ -81,8 +85,9 @@ fn plain(name: &str) -> String {
     let mut out = String::with_capacity(name.len());
     for letter in name.trim().trim_end_matches('.').chars() {
         match letter {
-            // A combining mark: "u" followed by U+0308 looks like the single character "ü". A mark
-            // without such a character is dropped.
+            // A combining mark: "u" followed by U+0308 looks like the single character "ü". If
+            // `precomposed` does not know the pair, the mark is dropped. At worst, that causes a
+            // needless warning.
             '\u{300}'..='\u{36f}' => {
                 // A mark at the very start has no letter before it, and becomes the character NUL.
                 let base = out.pop().unwrap_or_default();
@@ -94,6 +99,8 @@ fn plain(name: &str) -> String {
                     out.extend(ascii.to_lowercase());
                 }
             }
+            // `latin` must come before the change of case: the Cyrillic `Н` looks like `H`, but its
+            // small form `н` does not look like `h`.
             _ => out.extend(latin(letter).to_lowercase()),
         }
     }
@@ -102,6 +109,7 @@ fn plain(name: &str) -> String {
 
 /// The Latin letter that a Cyrillic or Greek letter looks like. Other letters stay as they are.
 fn latin(letter: char) -> char {
+    // Each letter of the first table looks like the letter at the same position in the second.
     const CYRILLIC_AND_GREEK: &str = "АВСЕНКМОРТХаеорсухΑΒΕΗΚΜΝΟΡΤΧο";
     const LATIN: &[u8] = b"ABCEHKMOPTXaeopcyxABEHKMNOPTXo";
     // Most letters are ASCII, and need no scan of the table.
@@ -118,7 +126,8 @@ fn latin(letter: char) -> char {
 /// only small letters, because `plain` has already converted the letter.
 fn precomposed(letter: char, mark: char) -> Option<char> {
     let column = COMBINING_MARKS.iter().position(|known| *known == mark)?;
-    // A space stands for a combination that has no character.
+    // A row has one column for each of the `COMBINING_MARKS`. A space means that the table has no
+    // character for that mark.
     let row = match letter {
         'a' => "àáâãäå ",
         'c' => "  ĉ   ç",

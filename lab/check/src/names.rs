@@ -1,7 +1,8 @@
 //! A macro for enums whose variants have names on the command line and in files.
 
-/// Implements `ALL`, `name` and `by_name` from one list, so that they cannot disagree. The doc
-/// comment goes to `ALL`.
+/// Implements `ALL` (every variant with its name), `name` and `by_name` from one list, so that they
+/// cannot disagree. The doc comment in the call goes to `ALL`. A variant that is missing from the
+/// list is a compile error, because the `match` in `name` must cover it.
 ///
 /// ```text
 /// named! {
@@ -12,6 +13,7 @@
 macro_rules! named {
     ($(#[doc = $doc:literal])+ $kind:ident: $($variant:ident = $name:literal,)+) => {
         impl $kind {
+            // A macro cannot count its arguments, so the length is that of an array of the names.
             $(#[doc = $doc])+
             pub const ALL: [($kind, &'static str); [$($name),+].len()] = [$(($kind::$variant, $name)),+];
 

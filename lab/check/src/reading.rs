@@ -1,7 +1,8 @@
 //! How a history was interpreted, for the head of a report.
 //!
-//! The model and the keys were detected from the operations. The reader of a verdict must know
-//! them, because another interpretation may have another verdict.
+//! Many inputs do not say what their operations act on. The importer then detects the *model* (the
+//! kind of object, such as a set) and the keys from the operations. A report must state both,
+//! because another interpretation may have another verdict.
 
 use crate::history::{Datum, History, ModelKind};
 
@@ -19,7 +20,8 @@ use crate::history::{Datum, History, ModelKind};
 /// assert_eq!(reading::read_as(&history), "a set, one for each key");
 /// ```
 pub fn read_as(history: &History) -> String {
-    // The models whose operations span keys return at once: they have no object "for each key".
+    // In most models, each key is an object of its own. The arms that `return` are the models whose
+    // operations span keys: all keys form one object, so "one for each key" would be wrong.
     let object = match history.model {
         ModelKind::Register => "a register",
         ModelKind::Versioned => "a register whose values come with their version",
@@ -43,6 +45,7 @@ pub fn read_as(history: &History) -> String {
 /// operations of such an input on one key called "register".
 pub(crate) fn is_single_object(history: &History) -> bool {
     match history.keys.len() {
+        // The history has no operations.
         0 => true,
         1 => matches!(history.keys.get(0), Datum::Text(name) if &**name == "register"),
         _ => false,

@@ -17,13 +17,16 @@
 //!   equal writes whose value is never read do no harm.
 //! - A read of a value that was never written gets [`Source::ThinAir`], which violates every level.
 //! - A failed operation did not happen, and a read without a reply says nothing. Both are dropped.
-//! - A write of unknown outcome happened if its value was read. Otherwise it is dropped, which
-//!   demands the least of the store. If it is kept, it may have taken effect after later operations
-//!   of its process, so it then forms a session of its own.
+//! - A write of unknown outcome (one without a reply) happened if its value was read. Otherwise it
+//!   is dropped: it may not have happened, so no read can be required to see it. A write that is
+//!   kept may have taken effect after later operations of its process, so it then forms a session
+//!   of its own.
 //! - A compare-and-set whose comparison was false only says what the value was *not*. It is counted
 //!   in [`ReadsFrom::left_out`], and a level that holds without it is not proven.
 //!
-//! Only registers and keys with put, get and delete are supported, with one key in each operation.
+//! A *level* is a consistency model, such as causal consistency. Only registers and keys with put,
+//! get and delete are supported, with one key in each operation. A successful compare-and-set is
+//! one operation that both reads the expected value and writes the new one.
 
 use hashbrown::hash_map::Entry;
 use hashbrown::{HashMap, HashSet};
@@ -120,10 +123,12 @@ pub struct ReadsFrom {
     key: Vec<u32>,
     /// The encoded [`Source`] of each operation.
     source: Vec<u32>,
+    /// Whether each operation writes.
     writes: Vec<bool>,
     /// The position of each operation in the history.
     origin: Vec<u32>,
     key_count: usize,
+    /// The number of compare-and-sets whose comparison was false.
     left_out: usize,
 }
 
@@ -253,11 +258,14 @@ impl ReadsFrom {
         0..self.len() as Op
     }
 
-    /// A copy with only the operations in `keep`, which must be ascending, and reduced further as
-    /// by [`ReadsFrom::closed`]. A violation in the copy is a violation in the original.
+    /// A copy with only the operations in `keep`, and reduced further as by [`ReadsFrom::closed`].
+    /// It serves to shrink the evidence, because a violation in the copy is a violation in the
+    /// original. `keep` must be ascending, so that each session stays in one piece and in program
+    /// order.
     ///
     /// Operation `i` of the copy is the `i`-th kept one; its origin still points into the history.
-    /// The copy's `left_out` is 0, so a copy can only refute a level, not prove it.
+    /// A level that holds for the copy need not hold for the original, although the copy's
+    /// `left_out` is 0.
     pub fn restricted(&self, keep: &[Op]) -> ReadsFrom {
         let kept = self.closed(keep);
         let renumbered: HashMap<Op, Op, foldhash::fast::FixedState> =
@@ -273,6 +281,7 @@ impl ReadsFrom {
             part.push_without_source(self.key(op), self.writes(op), self.origin(op));
             part.source.push(match self.source_write(op) {
                 Some(write) => renumbered[&write],
+                // The other sources name no operation, so they need no new number.
                 None => self.source[op as usize],
             });
         }
@@ -301,10 +310,12 @@ impl ReadsFrom {
         }
     }
 
-    /// These operations together with their sources, and the sources of those, ascending.
+    /// These operations together with their sources, ascending. A source that is a compare-and-set
+    /// has a source of its own, which is added too. So `closed` would drop none of the result.
     pub fn with_sources(&self, ops: &[Op]) -> Vec<Op> {
         let mut all: Vec<Op> = ops.to_vec();
         let mut present: HashSet<Op, foldhash::fast::FixedState> = all.iter().copied().collect();
+        // `all` is also the work list: the loop reaches the sources that it appends.
         let mut visited = 0;
         while visited < all.len() {
             if let Some(write) = self.source_write(all[visited])
@@ -396,6 +407,7 @@ impl Writers {
         if let Some(second) = second {
             return Err(Undecidable::Ambiguous { read: position, one: Some(first), other: second });
         }
+        // `settle_unknown_writes` drops only the writes whose value no kept operation has read.
         let write = op_at[first as usize];
         assert!(write != DROPPED, "a write that was read is kept");
         Ok(write)
@@ -433,10 +445,10 @@ impl Sessions {
         Ok(Sessions { sessions, left_out })
     }
 
-    /// Drops the writes of unknown outcome that nobody read. Each of the others gets a session of
-    /// its own: it may have taken effect after later operations of its process, which would look
-    /// like a violation if it stayed in program order. The last operation of a session has no later
-    /// ones, and so stays.
+    /// Drops the writes of unknown outcome that nobody read, and moves the others into sessions of
+    /// their own. Such a write may have taken effect after later operations of its process, which
+    /// would look like a violation if it stayed in program order. A write that is the last
+    /// operation of its session has no later ones, and so stays there.
     fn settle_unknown_writes(&mut self, history: &History, writers: &Writers) {
         let was_read = unknown_writes(history, writers);
         if was_read.is_empty() {
@@ -444,10 +456,13 @@ impl Sessions {
         }
         let mut detached = Vec::new();
         for session in &mut self.sessions {
-            session.retain(|position| was_read.get(position) != Some(&false));
+            // Drop first, because that may make another write the last operation of its session.
+            let is_unread_unknown_write = |position: u32| was_read.get(&position) == Some(&false);
+            session.retain(|&position| !is_unread_unknown_write(position));
             let last = session.last().copied();
             session.retain(|&position| {
-                let must_detach = was_read.contains_key(&position) && Some(position) != last;
+                let is_unknown_write = was_read.contains_key(&position);
+                let must_detach = is_unknown_write && Some(position) != last;
                 if must_detach {
                     detached.push(vec![position]);
                 }
@@ -472,6 +487,7 @@ impl Sessions {
             }
             layout.end_session();
         }
+        // This needs a second pass, because a source may be in a session that is numbered later.
         for &position in &layout.origin {
             layout.source.push(writers.source(history, position, &op_at)?);
         }
@@ -502,8 +518,9 @@ fn unknown_writes(
     if was_read.is_empty() {
         return was_read;
     }
-    // Start with the operations that succeeded. A compare-and-set that one of them read has
-    // happened too, and so has in turn read the value that it expected.
+    // Only a read that happened proves a write. So start with the operations that succeeded, and
+    // mark the writes that they read. A marked write joins the work list `happened`: if it is a
+    // compare-and-set, it has in turn read the value that it expected.
     let mut happened: Vec<u32> = (0..history.operations.len() as u32)
         .filter(|&position| history.operations[position as usize].is_ok())
         .collect();

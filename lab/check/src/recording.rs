@@ -1,8 +1,9 @@
 //! What an importer returns: a history, and what the input says about its workload.
 //!
-//! A *workload* is what a test made its clients do, in Jepsen's sense. Most workloads are fully
-//! described by a history and its model. Others, such as a Kafka-style log, are stored as
-//! operations of a similar model but have rules of their own, which `assessment` applies.
+//! An *importer* parses a file into a history. A *workload* is what a test made its clients do, in
+//! Jepsen's sense. Most workloads are fully described by a history and its *model*: the kind of
+//! object, such as a register or a set. Others, such as a Kafka-style log, are stored as operations
+//! of a similar model but have rules of their own, which the module `assessment` applies.
 
 use crate::guarantees::log::Log;
 use crate::history::{Call, Datum, History, ModelKind, Time};
@@ -22,8 +23,8 @@ pub struct Recording {
     pub(crate) initial_declared: bool,
     /// The sum of a bank's balances, if the user declared it.
     pub(crate) total: Option<i64>,
-    /// The line of the first transaction whose reply has other steps (reads and writes of single
-    /// keys) than its call.
+    /// The input line of the first transaction whose reply has other steps (reads and writes of
+    /// single keys) than its call. See `doubt` for why that matters.
     pub(crate) mismatched_reply: Option<u32>,
 }
 
@@ -32,13 +33,14 @@ pub struct Recording {
 pub(crate) enum Workload {
     /// The history's model describes the workload completely.
     Model,
-    /// Transactions of one access each, stored as operations on registers.
+    /// Transactions of one read or write each. They are stored as operations on registers, which
+    /// more checkers understand, but are also checked for the isolation levels.
     SingleAccess,
-    /// Requests for unique IDs, stored as adds to a set.
+    /// Requests for unique IDs, stored as adds of the returned IDs to a set.
     UniqueIds,
     /// Echo requests, stored as writes whose reply is the echoed value.
     Echo,
-    /// Sends and polls, stored as transactions on lists.
+    /// The sends and polls of a Kafka-style log, stored as transactions on lists.
     Log(Log),
 }
 
@@ -80,15 +82,16 @@ impl Recording {
         self.total = Some(total);
     }
 
-    /// The reason why this recording cannot confirm any requirement, even one that it does not
-    /// violate; `None` if there is no such reason. The checkers judge only a transaction's reply,
-    /// so they would miss a write that the reply dropped. And a store that refuses all reads or all
-    /// writes passes every check.
+    /// The reason why this recording cannot confirm a requirement, such as a consistency level,
+    /// even if no checker finds a violation; `None` if there is no such reason.
     pub(crate) fn doubt(&self) -> Option<String> {
         match self.mismatched_reply {
+            // The checkers judge only a transaction's reply, so they would miss a write that the
+            // reply dropped.
             Some(line) => Some(format!(
                 "the reply to the transaction in line {line} has other steps than its call"
             )),
+            // A store that refuses all reads, or all writes, passes every check.
             None => doubts::one_sided(&self.history),
         }
     }
@@ -103,7 +106,8 @@ impl Recording {
         }
     }
 
-    /// The initial value of the registers, if nobody declared one and so it was assumed.
+    /// The initial value of the registers, if nobody declared one and so it was assumed. A report
+    /// shows it, because a wrong assumption can change the verdict.
     pub fn assumed_initial(&self) -> Option<&Datum> {
         // Only for registers does the importer guess, between nil and 0.
         let has_registers = self.has_model()

@@ -4,14 +4,17 @@
 //! it returned. So all operations form one *block*: a group in which the replies give each
 //! operation its position. [`blocks`](super::blocks) checks these positions against real time.
 //!
-//! A *gap* is a version that no answered write created. It must belong to a write of unknown
-//! outcome that was invoked before that version, or a later one, was seen. For example, the
-//! answered writes created versions 1 and 3, and a read returned 7 at version 2: an unknown write
-//! of 7 must fill the gap. Gaps whose value is known are filled first, each with the latest write
-//! that fits. That leaves the early writes, which fit the most gaps, for the rest.
+//! A write has an *unknown outcome* if it got no reply: it may have taken effect or not. A *gap* is
+//! a version that no answered write created. It must belong to a write of unknown outcome that was
+//! invoked before that version, or a later one, was seen. For example, the answered writes created
+//! versions 1 and 3, and a read returned 7 at version 2: an unknown write of 7 must fill the gap.
+//! Gaps whose value is known are filled first, each with the latest write that fits. That leaves
+//! the early writes, which fit the most gaps, for the rest. Unknown writes that fill no gap are
+//! taken not to have happened.
 //!
 //! This greedy choice is our own. It takes O(n log n), plus a scan of the unknown writes for each
-//! gap. If it fails and some of those writes are compare-and-sets, the search decides.
+//! gap. If it fails and some of those writes are compare-and-sets, this algorithm *declines*: the
+//! slower general search, which tries the orders of the operations, then decides.
 
 use std::collections::BTreeMap;
 
@@ -29,10 +32,11 @@ const DEPENDS_ON_UNKNOWN_CAS: Unplaced =
 struct Version {
     /// The answered write that created it.
     writer: Option<u32>,
+    /// `None` until an operation shows the value.
     value: Option<Value>,
-    /// The operation from which `value` is known; `None` for the initial value.
+    /// The operation from which `value` is known; `None` for the initial value or an unknown one.
     shown_by: Option<u32>,
-    /// The earliest completion of an operation that reported this version.
+    /// The earliest completion of an operation that reported this version; `NEVER` if none did.
     seen: Time,
 }
 
@@ -82,9 +86,9 @@ struct Register<'a> {
     unknown_writes: Vec<u32>,
 }
 
-/// Places the operations `part` of one register in one block. The error is a contradiction among
-/// the replies, or `Declined` if this algorithm cannot decide. After `Declined`, the general search
-/// tries the orders of the operations.
+/// Places the operations of one register in one block. `part` has their positions in the history,
+/// in the order of invocation. The error is a contradiction among the replies, or `Declined` if
+/// this algorithm cannot decide.
 pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplaced> {
     // As in the model `Versioned`, the register starts at version 0 and without a value.
     let initial = Version { value: Some(Value::NIL), ..Version::UNKNOWN };
@@ -107,8 +111,11 @@ pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplac
         }
     }
     register.check_number_of_gaps()?;
+    // A comparison may reveal the value of a gap, which limits the writes that can fill it.
     register.learn_from_comparisons()?;
     register.fill_gaps()?;
+    // Only a compare-and-set that was chosen for a gap can fail this check. Another choice might
+    // pass it, so the failure is not a violation.
     if !register.all_comparisons_hold() {
         return Err(DEPENDS_ON_UNKNOWN_CAS);
     }
@@ -118,8 +125,9 @@ pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplac
 
 /// Each version has two positions: one for its write, and the next for its reads.
 fn member_of(placed: Placed) -> Member {
-    // The bound keeps the position from overflowing. It merges no versions in practice, because no
-    // version exceeds the number of writes.
+    // The bound keeps the position from overflowing a `u32`. Only a register with over a billion
+    // writes could reach it, because `check_number_of_gaps` allows no version above the number of
+    // writes.
     let version = placed.version.min(i64::from(u32::MAX / 4)) as u32;
     let position = 2 * version + u32::from(placed.is_read);
     Member { operation: placed.operation, block: 0, position }
@@ -144,6 +152,7 @@ fn version_and_value(history: &History, operation: &Operation) -> Result<(i64, V
 }
 
 impl Register<'_> {
+    /// The highest known version. `versions` always has version 0, so it is never empty.
     fn last_version(&self) -> i64 {
         self.versions.keys().next_back().copied().unwrap_or(0)
     }
@@ -182,8 +191,9 @@ impl Register<'_> {
         Ok(())
     }
 
-    /// Checks that there are no more gaps than unknown writes. This must come before the gaps are
-    /// listed: a reply may contain any number as its version, and the list would fill the memory.
+    /// Checks that there are no more gaps than unknown writes: each version up to the last needs a
+    /// write of its own. This must come before the gaps are listed, because a reply may contain any
+    /// number as its version, and the list would fill the memory.
     fn check_number_of_gaps(&self) -> Result<(), Unplaced> {
         let last = self.last_version();
         let answered_writes = self.versions.values().filter(|known| known.writer.is_some()).count();
@@ -279,7 +289,9 @@ impl Register<'_> {
             // The latest write leaves the earlier ones for gaps with earlier deadlines.
             self.unknown_writes.iter().rposition(fits)
         } else {
-            // These gaps come last and in order, so the earliest gap gets the earliest write.
+            // Gaps without a known value are filled last, in ascending order, so their deadlines
+            // ascend too. Giving each the earliest write that is left fills them all, if any choice
+            // does.
             self.unknown_writes.iter().position(fits)
         }
     }

@@ -1,9 +1,11 @@
 //! An unordered queue: each element comes out once, in any order (RabbitMQ, for one, requeues
 //! unacknowledged elements).
 //!
-//! A dequeue of unknown outcome may have taken any element. Instead of a state for each choice, the
-//! model keeps all elements and only counts such dequeues. The count is needed when a later dequeue
-//! finds the queue empty: `enqueue 1`, a dequeue that times out, and `dequeue nil` are possible.
+//! A dequeue of unknown outcome (one without a reply) may have taken any element. A state for each
+//! choice would multiply the work of the search for an order of the operations. So the model keeps
+//! all elements, and only counts such dequeues. The count is needed when a later dequeue returns
+//! nil, which means that the queue is empty. For example, `enqueue 1` and then `dequeue nil` are
+//! possible only if a dequeue of unknown outcome took the 1.
 
 use super::Model;
 use crate::history::{Call, Reply, Value};
@@ -14,14 +16,16 @@ pub struct Bag;
 impl Model for Bag {
     type Call = Call;
     type Reply = Reply;
-    /// The elements that may be inside, ascending; and how many dequeues of unknown outcome may
-    /// have taken one of them.
+    /// The elements that may be inside, ascending, so that equal contents are equal states; and how
+    /// many dequeues of unknown outcome may have taken one of them.
     type State = (Box<[Value]>, u32);
 
     fn initial(&self) -> Self::State {
         (Box::default(), 0)
     }
 
+    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
+    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
         let (inside, unknown_dequeues) = state;
         match (call, reply) {
@@ -35,8 +39,8 @@ impl Model for Bag {
                 let unused = unknown_dequeues.checked_sub(inside.len() as u32)?;
                 Some((Box::default(), unused))
             }
-            // The count stays: each dequeue of unknown outcome may still have taken another
-            // element.
+            // The element must be inside. This dequeue got it, so the dequeues of unknown outcome
+            // did not. Their count stays, because each may still have taken another element.
             (Call::Dequeue, Some(Reply::Value(taken))) => {
                 let at = inside.binary_search(taken).ok()?;
                 Some(([&inside[..at], &inside[at + 1..]].concat().into(), *unknown_dequeues))
@@ -50,10 +54,13 @@ impl Model for Bag {
         }
     }
 
+    /// The bytes on the heap, which count towards the memory limit of the search.
     fn held((inside, _): &Self::State) -> usize {
         size_of_val(&**inside)
     }
 
+    /// The search for an order of the operations places these calls as soon as their reply fits,
+    /// and tries no other position.
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
         matches!(call, Call::Read)
     }

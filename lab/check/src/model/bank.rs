@@ -1,4 +1,4 @@
-//! A bank: transfers between accounts, and reads of all balances.
+//! The sequential specification of a bank: transfers between accounts, and reads of all balances.
 //!
 //! Jepsen's bank workload does not record the initial balances. So the model accepts whatever the
 //! first read shows, and checks all later reads against that and the transfers since. A transfer
@@ -11,7 +11,8 @@ use crate::verdict::Evidence;
 
 /// A bank with a fixed set of accounts, whose balances are unknown until the first read.
 pub struct Bank {
-    /// The accounts, ascending. An operation on any other account is impossible.
+    /// The accounts, ascending for a binary search. An operation on any other account is
+    /// impossible.
     pub accounts: Box<[Key]>,
     /// Whether balances may be negative.
     pub overdraft: Overdraft,
@@ -36,6 +37,7 @@ pub enum Overdraft {
 }
 
 impl Bank {
+    /// The state after a read that returned `reply`; `None` if the bank cannot have returned it.
     fn read(&self, state: &Balances, reply: &[(Key, i64)]) -> Option<Balances> {
         // An account that the read leaves out is empty: some banks delete such accounts.
         let mut balances: Box<[i64]> = vec![0; self.accounts.len()].into();
@@ -51,6 +53,7 @@ impl Bank {
         }
     }
 
+    /// The state after a transfer took effect; `None` if it cannot take effect in `state`.
     fn transfer(&self, state: &Balances, transfer: &Transfer) -> Option<Balances> {
         let from = self.accounts.binary_search(&transfer.from).ok()?;
         let to = self.accounts.binary_search(&transfer.to).ok()?;
@@ -58,7 +61,8 @@ impl Bank {
         let (Balances::Changed(balances) | Balances::Known(balances)) = &mut after;
         // A transfer that would overflow either balance counts as impossible.
         balances[from] = balances[from].checked_sub(transfer.amount)?;
-        // Before the first read, a negative number only means that the balance has fallen.
+        // Before the first read, the numbers are changes and not balances. A negative one then does
+        // not prove an overdraft, because the account may have started with enough money.
         let is_overdrawn = matches!(state, Balances::Known(_)) && balances[from] < 0;
         if is_overdrawn && self.overdraft == Overdraft::Refused {
             return None;
@@ -82,11 +86,14 @@ impl Model for Bank {
             (Call::Read, Some(Reply::Balances(balances))) => self.read(state, balances),
             // A read without recorded balances agrees with every state.
             (Call::Read, _) => Some(state.clone()),
+            // The reply to a transfer has nothing to check. A failed transfer never reaches the
+            // model, and the search for an order also tries to leave out one of unknown outcome.
             (Call::Transfer(transfer), _) => self.transfer(state, transfer),
             _ => None,
         }
     }
 
+    /// The bytes on the heap, which count towards the memory limit of the search.
     fn held(state: &Balances) -> usize {
         match state {
             Balances::Changed(balances) | Balances::Known(balances) => size_of_val(&**balances),
@@ -94,15 +101,18 @@ impl Model for Bank {
     }
 
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
-        // The first read does change the state, by making the balances known. That is harmless,
-        // because the search places a read at once only if the step leaves the state as it is.
+        // The search places a call that only reads as soon as its reply fits, and tries no other
+        // position. That would be wrong for the first read, which changes the state by making the
+        // balances known. But the search takes this shortcut only if the step leaves the state as
+        // it is, so all reads can be listed here.
         matches!(call, Call::Read)
     }
 }
 
 /// The bank of a history: its accounts are those of all reads and transfers.
 ///
-/// Fails if the reads disagree on the total, which is a violation in any order of the transfers.
+/// Fails if the reads disagree on the total. A transfer never changes the total, so that is a
+/// violation in any order of the operations, and no search is needed.
 pub fn bank_of(history: &History) -> Result<Bank, Evidence> {
     if let Some(evidence) = balances::wrong_total(history) {
         return Err(evidence);

@@ -13,8 +13,10 @@ pub struct KeyValue<'a> {
     pub history: &'a History,
 }
 
-// `starts_with` and `equals` do not use `text`, so that the search compares without allocating.
+// `starts_with` and `equals` do not call `text`, which allocates. They run at almost every step of
+// the search for an order of the operations.
 impl KeyValue<'_> {
+    /// A value as a text: nil is empty, and a number or a flag is spelled out.
     fn text(&self, value: Value) -> String {
         match self.history.value(value) {
             Datum::Nil => String::new(),
@@ -48,9 +50,12 @@ impl Model for KeyValue<'_> {
         self.text(self.history.initial).into()
     }
 
+    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
+    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Box<str>, call: &Call, reply: Option<&Reply>) -> Option<Box<str>> {
         match (call, reply) {
             (Call::Read, Some(Reply::Value(read))) if !self.equals(*read, state) => None,
+            // The read returned the current text, or its result was not recorded.
             (Call::Read, _) => Some(state.clone()),
             (Call::Write(value), _) => Some(self.text(*value).into()),
             (Call::Append(value), _) => Some((state.to_string() + &self.text(*value)).into()),
@@ -60,7 +65,7 @@ impl Model for KeyValue<'_> {
                 Some(Reply::Flag(false)) => None,
                 _ => Some(self.text(*new).into()),
             },
-            // The comparison fails, so any reply but "false" is wrong.
+            // The comparison fails, so the text stays. The reply must be "false" or unknown.
             (Call::Cas { .. }, None | Some(Reply::Flag(false))) => Some(state.clone()),
             _ => None,
         }
@@ -76,8 +81,9 @@ impl Model for KeyValue<'_> {
         }
     }
 
-    /// Whether a call is a *reset*, which can make the read possible again after any state. It is
-    /// one if it replaces the text with a prefix of the text that was read.
+    /// Whether `call` is a *reset* for the read that got `reply`: it replaces the text with a
+    /// prefix of the text that was read. For example, a put of "b" is a reset for a read of "bc".
+    /// The search keeps a state that `can_lead_to` rejects as long as a reset can still follow.
     fn resets_to(&self, call: &Call, _: &Call, reply: &Reply) -> bool {
         match (call, reply) {
             (Call::Write(value) | Call::Cas { new: value, .. }, Reply::Value(read)) => {
@@ -85,18 +91,20 @@ impl Model for KeyValue<'_> {
             }
             (Call::Read | Call::Append(_), _) => false,
             // A deletion leaves the empty text, which is a prefix of every text. For any other call
-            // or reply, `true` is the safe answer.
+            // or reply, `true` is safe: it only makes the search keep more states.
             _ => true,
         }
     }
 
+    /// The bytes on the heap, which count towards the memory limit of the search.
     fn held(state: &Self::State) -> usize {
         state.len()
     }
 
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
-        // A compare-and-set that is answered "false" changes nothing either. Leaving it out here
-        // only costs the search time.
+        // The search places these calls as soon as their reply fits, and tries no other position. A
+        // compare-and-set that is answered "false" would qualify too. Leaving it out costs the
+        // search time, but changes no verdict.
         matches!(call, Call::Read)
     }
 }

@@ -1,8 +1,8 @@
 //! Transactions over many keys: registers and lists that elements are appended to, as in the
 //! workloads rw-register and list-append of Elle, Jepsen's checker of transactions.
 //!
-//! All accesses of one transaction take effect at once and in order, so linearizable here means
-//! strictly serializable.
+//! An *access* is a read, a write or an append of one key. All accesses of one transaction take
+//! effect at once and in order, so linearizable here means strictly serializable.
 
 use super::Model;
 use crate::history::{Access, AccessKind, Call, Key, Reply, Value};
@@ -30,6 +30,8 @@ impl Transactions {
     /// Applies one access to the state, and returns whether it is possible there. A key is either a
     /// register or a list, so reading it as the other kind, or appending to a register, is not.
     fn apply(&self, state: &mut Vec<(Key, Content)>, access: &Access) -> bool {
+        // `place` is the key's index, or else the index at which to insert it. `content` is `None`
+        // for a key that was never written.
         let place = state.binary_search_by_key(&access.key, |(key, _)| *key);
         let content = place.ok().map(|index| &state[index].1);
         let written = match &access.kind {
@@ -51,6 +53,7 @@ impl Transactions {
         true
     }
 
+    /// Whether a read of a register can return `read` from a key with this content.
     fn is_register_with(&self, content: Option<&Content>, read: Value) -> bool {
         match content {
             Some(Content::Register(value)) => read == *value,
@@ -72,13 +75,15 @@ fn as_list(content: Option<&Content>) -> Option<&[Value]> {
 impl Model for Transactions {
     type Call = Call;
     type Reply = Reply;
-    /// The keys that were written, ascending.
+    /// The keys that were written, ascending, so that equal contents are equal states.
     type State = Vec<(Key, Content)>;
 
     fn initial(&self) -> Self::State {
         Vec::new()
     }
 
+    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
+    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
         // The reply repeats the accesses of the call, with the results of the reads. Without a
         // reply, the call still says what the transaction wrote.
@@ -96,6 +101,7 @@ impl Model for Transactions {
         Some(after)
     }
 
+    /// The bytes on the heap, which count towards the memory limit of the search.
     fn held(state: &Self::State) -> usize {
         let mut bytes = state.capacity() * size_of::<(Key, Content)>();
         for (_, content) in state {
@@ -106,6 +112,8 @@ impl Model for Transactions {
         bytes
     }
 
+    /// The search for an order of the operations places these calls as soon as their reply fits,
+    /// and tries no other position.
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
         let Call::Txn(accesses) = call else { return false };
         accesses

@@ -89,9 +89,11 @@ pub trait Model: Sync {
     fn initial(&self) -> Self::State;
 
     /// The state after `call` took effect in `state` and was answered `reply`; `None` if it cannot
-    /// be answered so. A `reply` of `None` is unknown, and agrees with everything. The search also
-    /// tries to leave such an operation out, so a model need not allow for a call that never took
-    /// effect.
+    /// be answered so.
+    ///
+    /// A `reply` of `None` means that the outcome is unknown, as after a timeout. Return the state
+    /// after the call took effect, whatever its reply was. The call may also have had no effect,
+    /// but the search covers that case by trying to leave the operation out.
     fn step(
         &self,
         state: &Self::State,
@@ -99,9 +101,10 @@ pub trait Model: Sync {
         reply: Option<&Self::Reply>,
     ) -> Option<Self::State>;
 
-    /// Lets the search look ahead: whether `read` can still get `reply` after `state`, without a
-    /// *reset* ([`Model::resets_to`]). For example, appends can turn "a" into "ab", but not into
-    /// "b". If this returns false and no reset is left, the search abandons the state.
+    /// Lets the search look ahead to a later `read`: whether it can still get `reply` after
+    /// `state`, without a *reset*. A reset is a call that discards the state, such as a write
+    /// ([`Model::resets_to`]). For example, appends can turn "a" into "ab", but not into "b". If
+    /// this returns false and no reset is left, the search abandons the state.
     ///
     /// A needless `true` only costs time. A wrong `false` reports a violation that does not exist.
     fn can_lead_to(&self, state: &Self::State, read: &Self::Call, reply: &Self::Reply) -> bool {
@@ -126,7 +129,8 @@ pub trait Model: Sync {
     }
 
     /// Whether a call with this reply never changes the state. The search places such an operation
-    /// as soon as the state allows its reply, and tries no other position. `false` is always safe.
+    /// as soon as the state allows its reply, and tries no other position: no other operation can
+    /// notice where it stands. `false` is always safe, and only costs time.
     fn reads_only(&self, call: &Self::Call, reply: Option<&Self::Reply>) -> bool {
         let _ = (call, reply);
         false

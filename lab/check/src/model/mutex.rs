@@ -1,6 +1,8 @@
 //! A mutex with *fencing tokens*: the reply to an acquisition may have a number, which must be
 //! greater than all earlier ones. A resource can then reject the requests of a former holder.
 //!
+//! An acquisition does not wait: if the mutex is held, it is *refused* with the reply "false".
+//!
 //! Any client may release the mutex, because the model does not know who calls. That still checks
 //! mutual exclusion: two acquisitions need a release in between. A release of a free mutex is
 //! impossible.
@@ -29,6 +31,8 @@ impl Model for Mutex {
         Lock::Free(i64::MIN)
     }
 
+    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
+    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Lock, call: &Call, reply: Option<&Reply>) -> Option<Lock> {
         let is_refused = matches!(reply, Some(Reply::Flag(false)));
         match (*state, call) {
@@ -39,16 +43,19 @@ impl Model for Mutex {
                 // The token is unknown, so later tokens are compared with the last known one.
                 _ => Some(Lock::Held(last)),
             },
-            // An acquisition of unknown outcome needs no arm here. If it was refused, it changed
-            // nothing, and the search can leave it out.
+            // An acquisition of unknown outcome needs no arm for a held mutex. It would have been
+            // refused and changed nothing, and the search for an order of the operations also tries
+            // to leave it out.
             (Lock::Held(_), Call::Acquire) if is_refused => Some(*state),
             (Lock::Held(last), Call::Release) => Some(Lock::Free(last)),
-            // A read of a lock has no checked result.
+            // The model defines no result for a read, so it accepts any.
             (_, Call::Read) => Some(*state),
             _ => None,
         }
     }
 
+    /// A refused acquisition only observes that the mutex is held. The search places it, like a
+    /// read, as soon as its reply fits, and tries no other position.
     fn reads_only(&self, call: &Call, reply: Option<&Reply>) -> bool {
         matches!((call, reply), (Call::Acquire, Some(Reply::Flag(false))) | (Call::Read, _))
     }

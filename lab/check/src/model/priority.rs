@@ -10,9 +10,7 @@ use crate::history::{Call, History, Reply, Value};
 
 /// One priority queue, empty at first.
 pub struct PriorityQueue {
-    /// For each [`Value`], its position among all values in ascending order. A value beyond the end
-    /// of this table is ranked by its own number. That only happens with a table that a caller has
-    /// built by hand.
+    /// For each [`Value`], its position among all values in ascending order.
     pub rank: Box<[u32]>,
 }
 
@@ -28,6 +26,9 @@ impl PriorityQueue {
         PriorityQueue { rank: rank.into() }
     }
 
+    /// The table of `new` has every value of the history. But the field is public, so a caller may
+    /// have built a shorter table. A value beyond its end is ranked by its own number, instead of
+    /// causing a panic.
     fn rank(&self, value: Value) -> u32 {
         self.rank.get(value.0 as usize).copied().unwrap_or(value.0)
     }
@@ -43,21 +44,28 @@ impl Model for PriorityQueue {
         Box::default()
     }
 
+    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
+    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
         match call {
             Call::Enqueue(value) => {
                 let at = state.partition_point(|&other| self.rank(other) > self.rank(*value));
                 Some([&state[..at], &[*value], &state[at..]].concat().into())
             }
-            // Unlike in a stack, a read that returns all elements is not checked.
+            // The least element is last, so a dequeue or a read works as on a stack: a reply of one
+            // value must be that element, and a dequeue removes it. A read that returns a list of
+            // all elements is accepted without a check.
             _ => pop_or_peek(state, call, reply),
         }
     }
 
+    /// The bytes on the heap, which count towards the memory limit of the search.
     fn held(state: &Self::State) -> usize {
         size_of_val(&**state)
     }
 
+    /// The search for an order of the operations places these calls as soon as their reply fits,
+    /// and tries no other position.
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
         matches!(call, Call::Read)
     }

@@ -1,4 +1,4 @@
-//! A first-in-first-out queue.
+//! The sequential specification of a first-in-first-out queue.
 //!
 //! A dequeue returns the *head*, which is the oldest element, or nil if the queue is empty. A
 //! dequeue that returns a list is a *drain*, which takes all elements at once. A read returns the
@@ -20,6 +20,8 @@ impl Model for Queue {
         Box::default()
     }
 
+    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
+    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
         let (head, rest) = match state.split_first() {
             Some((head, rest)) => (*head, rest),
@@ -27,21 +29,27 @@ impl Model for Queue {
         };
         match (call, reply) {
             (Call::Enqueue(value), _) => Some([&state[..], &[*value]].concat().into()),
-            // A dequeue or read is impossible if its reply is neither the head nor the whole queue.
+            // A reply of one value must be the head, and a list must be the whole queue. The arms
+            // after these two see only replies that are right or were not recorded.
             (Call::Dequeue | Call::Read, Some(Reply::Value(one))) if *one != head => None,
             (Call::Dequeue | Call::Read, Some(Reply::Values(all))) if all != state => None,
+            // A drain leaves the queue empty.
             (Call::Dequeue, Some(Reply::Values(_))) => Some(Box::default()),
-            // A dequeue of unknown outcome also takes the head, if it takes effect at all.
+            // A dequeue of unknown outcome also takes the head. It may never have taken effect, but
+            // the search covers that case by trying to leave the operation out.
             (Call::Dequeue, _) => Some(rest.into()),
             (Call::Read, _) => Some(state.clone()),
             _ => None,
         }
     }
 
+    /// The bytes on the heap, which count towards the memory limit of the search.
     fn held(state: &Self::State) -> usize {
         size_of_val(&**state)
     }
 
+    /// The search for an order of the operations places these calls as soon as their reply fits,
+    /// and tries no other position.
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
         matches!(call, Call::Read)
     }

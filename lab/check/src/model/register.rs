@@ -1,4 +1,6 @@
-//! A register: read, write, compare-and-set, delete (which writes nil).
+//! The sequential specification of a register: read, write, compare-and-set, and delete, which
+//! writes nil. The *search* uses it to look for an order of the operations that explains all
+//! replies.
 //!
 //! A compare-and-set that is answered with `Flag(false)` is an observation: the register held
 //! another value than the expected one. An operation that *failed* is different: it did not happen,
@@ -22,25 +24,29 @@ impl Model for Register {
         self.initial
     }
 
+    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
+    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Value, call: &Call, reply: Option<&Reply>) -> Option<Value> {
         match (call, reply) {
             (Call::Read, Some(Reply::Value(read))) if read != state => None,
             (Call::Read, _) => Some(*state),
             (Call::Write(value), _) => Some(*value),
             (Call::Delete, _) => Some(Value::NIL),
+            // The comparison holds, so the reply "false" is wrong.
             (Call::Cas { expected, new }, _) if expected == state => match reply {
                 Some(Reply::Flag(false)) => None,
                 _ => Some(*new),
             },
-            // The comparison fails, so any reply but "false" is wrong.
+            // The comparison fails, so the value stays. The reply must be "false" or unknown.
             (Call::Cas { .. }, None | Some(Reply::Flag(false))) => Some(*state),
             _ => None,
         }
     }
 
-    /// Lets the search abandon a state from which a read cannot get its reply without a *reset*,
-    /// which is a call that writes the value that was read. Every change replaces the whole value,
-    /// so without a reset the value must be right already.
+    /// Lets the search look ahead to a later read that got `reply`. Every change replaces the whole
+    /// value. So either the register has the value that was read already, or a *reset* must follow:
+    /// a call that writes that value. If this returns false and no reset is left, the search
+    /// abandons the state.
     fn can_lead_to(&self, state: &Value, _: &Call, reply: &Reply) -> bool {
         match reply {
             Reply::Value(read) => read == state,
@@ -48,8 +54,8 @@ impl Model for Register {
         }
     }
 
-    /// A call is a reset for a read if it writes the value that was read. For any other kind of
-    /// call or reply the answer is `true`, which only costs the search time.
+    /// Whether `call` is a reset for the read that got `reply`. For a kind of call or reply that is
+    /// not listed, `true` is safe: it only makes the search keep more states.
     fn resets_to(&self, call: &Call, _: &Call, reply: &Reply) -> bool {
         match (call, reply) {
             (Call::Write(value) | Call::Cas { new: value, .. }, Reply::Value(read)) => {
@@ -61,6 +67,8 @@ impl Model for Register {
         }
     }
 
+    /// These calls never change the value. So the search places them as soon as their reply fits,
+    /// and tries no other position.
     fn reads_only(&self, call: &Call, reply: Option<&Reply>) -> bool {
         matches!((call, reply), (Call::Read, _) | (Call::Cas { .. }, Some(Reply::Flag(false))))
     }

@@ -1,4 +1,4 @@
-//! A set: add, remove, and a read of all members in any order.
+//! The sequential specification of a set: add, remove, and a read of all members in any order.
 //!
 //! To add a member again, or to remove an absent element, is allowed and changes nothing. Some sets
 //! reply with a flag that says whether the operation changed the set; that flag is then checked.
@@ -19,10 +19,13 @@ impl Model for Set {
         Box::default()
     }
 
+    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
+    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
         match (call, reply) {
             (Call::Read, Some(Reply::Values(read))) => {
-                // Duplicates are kept, so a read that returns a member twice is impossible.
+                // Sort the reply as the state is sorted. Do not remove duplicates: a read that
+                // returns a member twice is wrong, and must differ from the state.
                 let mut members = read.to_vec();
                 members.sort_unstable();
                 if *members == **state { Some(state.clone()) } else { None }
@@ -41,8 +44,8 @@ impl Model for Set {
                 if !changes_set {
                     return Some(state.clone());
                 }
-                // The set changes, so a member is being removed, and any other element is being
-                // added.
+                // Only two cases are left: the removal of a member (`Ok`), and the addition of a
+                // new element (`Err`).
                 let after = match place {
                     Ok(at) => [&state[..at], &state[at + 1..]].concat(),
                     Err(at) => [&state[..at], &[*value], &state[at..]].concat(),
@@ -53,10 +56,13 @@ impl Model for Set {
         }
     }
 
+    /// The bytes on the heap, which count towards the memory limit of the search.
     fn held(state: &Self::State) -> usize {
         size_of_val(&**state)
     }
 
+    /// The search for an order of the operations places these calls as soon as their reply fits,
+    /// and tries no other position.
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
         matches!(call, Call::Read)
     }

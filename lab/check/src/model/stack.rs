@@ -17,25 +17,33 @@ impl Model for Stack {
         Box::default()
     }
 
+    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
+    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
         match (call, reply) {
             (Call::Enqueue(value), _) => Some([&state[..], &[*value]].concat().into()),
+            // A read of all elements is checked here, because `pop_or_peek` accepts any list.
             (Call::Read, Some(Reply::Values(all))) if all != state => None,
             _ => pop_or_peek(state, call, reply),
         }
     }
 
+    /// The bytes on the heap, which count towards the memory limit of the search.
     fn held(state: &Self::State) -> usize {
         size_of_val(&**state)
     }
 
+    /// The search for an order of the operations places these calls as soon as their reply fits,
+    /// and tries no other position.
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
         matches!(call, Call::Read)
     }
 }
 
-/// The step for a dequeue or a read, in a collection that gives out its last element next. The
-/// priority queue uses it too. Only a reply of one value is checked here. Importers split a call
+/// The elements after a dequeue or a read, in a collection that gives out its last element next;
+/// `None` if the call or its reply is impossible. The priority queue uses this function too.
+///
+/// Only a reply of one value is checked. A dequeue needs no more, because importers split a call
 /// that took several elements into single dequeues.
 pub(super) fn pop_or_peek(
     state: &[Value],
@@ -48,7 +56,8 @@ pub(super) fn pop_or_peek(
     };
     match (call, reply) {
         (Call::Dequeue | Call::Read, Some(Reply::Value(returned))) if *returned != top => None,
-        // A dequeue of unknown outcome also takes the top, if it takes effect at all.
+        // A dequeue of unknown outcome also takes the top. It may never have taken effect, but the
+        // search covers that case by trying to leave the operation out.
         (Call::Dequeue, _) => Some(rest.into()),
         (Call::Read, _) => Some(state.into()),
         _ => None,

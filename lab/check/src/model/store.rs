@@ -5,11 +5,18 @@
 //! wrote it, and its *version*, which counts its writes. For example, two puts of x into a new
 //! store leave it at revision 3, with x created at 2, modified at 3, and at version 2.
 //!
-//! The model checks only what the history shows. Fields that a recorded reply lacks (a number of
-//! -1, a missing body) are not checked. A *lease* is a timer to which keys can be attached: they
-//! are deleted when it expires or is revoked. A lease without a recorded grant is assumed to exist,
-//! until it is revoked. Contents from before the history are [`Slot::Unknown`], and become known at
-//! the first read. Their leases are assumed not to expire until a read has shown them.
+//! A *lease* is a timer to which keys can be attached: they are deleted when it expires or is
+//! revoked. A *compaction* discards the revisions below a given one.
+//!
+//! The model checks only what the history shows, so that an incomplete recording does not make a
+//! correct store look wrong:
+//!
+//! - A field that a recorded reply lacks (a number of -1, a missing body) is not checked.
+//! - A lease may have been granted before the history began. So a lease without a recorded grant is
+//!   assumed to exist, until it is revoked.
+//! - A key from before the history is [`Slot::Unknown`] until it is read or written. The expiry of
+//!   its lease is considered only after a read has shown which lease that is.
+//!
 //! Authentication is not modelled. Neither is the sort order of a range, because the parsers of
 //! histories sort the pairs of each reply by key.
 //!
@@ -41,6 +48,8 @@ impl Model for StoreModel<'_> {
         Store::new(self.names, self.origin)
     }
 
+    /// The store after the request; `None` if etcd would not have given this reply. A `reply` of
+    /// `None` means that the outcome is unknown.
     fn step(&self, state: &Store, call: &Call, reply: Option<&Reply>) -> Option<Store> {
         let Call::Etcd(request) = call else { return None };
         let reply = match reply {
@@ -53,21 +62,24 @@ impl Model for StoreModel<'_> {
         Some(after)
     }
 
+    /// The bytes on the heap, which count towards the memory limit of the search.
     fn held(state: &Store) -> usize {
         state.heap_bytes()
     }
 
+    /// The search places these requests as soon as their reply fits, and tries no other position.
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
         matches!(call, Call::Etcd(request) if changes(request) == Changes::Never)
     }
 }
 
-/// Whether a request can change the store's revision.
+/// Whether a request can change the store: its revision, its leases or its compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Changes {
     /// The request only reads.
     Never,
-    /// That depends on the store's contents, or the request changes something else in the store.
+    /// The request may create a revision, depending on the store's contents. Or it creates none,
+    /// but changes a lease or compacts the store.
     Perhaps,
     /// The request creates a revision whenever it takes effect.
     Surely,
@@ -77,9 +89,11 @@ pub enum Changes {
 pub fn changes(request: &Request) -> Changes {
     match request {
         Request::Put(_) => Changes::Surely,
-        // The model has no clock, so a keep-alive changes nothing in it.
+        // The model has no clock, so a keep-alive changes nothing in it. `Other` is a request that
+        // the model does not describe.
         Request::Range(_) | Request::Other | Request::LeaseKeepAlive { .. } => Changes::Never,
         Request::Txn(txn) => {
+            // Which branch runs depends on the store's contents, so both count.
             let mut operations = txn.then.iter().chain(&txn.otherwise);
             let only_reads = operations.all(|operation| matches!(operation, TxnOp::Range(_)));
             if only_reads { Changes::Never } else { Changes::Perhaps }

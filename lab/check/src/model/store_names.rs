@@ -1,4 +1,4 @@
-//! The order of a history's keys.
+//! The order of a history's keys, for the model of etcd's store.
 //!
 //! etcd's ranges follow the bytes of the keys' names, but a [`Key`] is only an index into the
 //! history's table. So the names are sorted once. A key's position in that order is its *rank*, and
@@ -20,6 +20,8 @@ impl Names {
     /// Sorts the keys of a history by the bytes of their names.
     pub fn new(history: &History) -> Names {
         let count = history.keys.len() as u32;
+        // A name may also be a number. etcd knows only bytes, so it is sorted as a text: 10 comes
+        // before 9.
         let texts: Vec<String> = (0..count).map(|i| history.keys.get(i).to_string()).collect();
         let mut sorted: Vec<Key> = (0..count).map(Key).collect();
         sorted.sort_by(|a, b| texts[a.0 as usize].as_bytes().cmp(texts[b.0 as usize].as_bytes()));
@@ -39,11 +41,14 @@ impl Names {
         self.rank[key.0 as usize] as usize
     }
 
-    /// The ranks of the keys in a range. It is empty if its end is not after its start.
+    /// The ranks of the keys from `from` up to `end`. The bounds of a range are keys of the history
+    /// too, so they have ranks even if the store never held them.
     pub(super) fn ranks(&self, from: Key, end: RangeEnd) -> std::ops::Range<usize> {
         let start = self.rank(from);
         match end {
             RangeEnd::Single => start..start + 1,
+            // The end is exclusive. A request may name an end before its start. `max` makes that
+            // range empty, because slicing with a reversed range would panic.
             RangeEnd::Until(key) => start..self.rank(key).max(start),
             RangeEnd::Open => start..self.key.len(),
         }

@@ -1,6 +1,8 @@
-//! One key of etcd's store: what it holds, and how replies and transactions are compared with it. A
-//! *revision* is the number of a change of the whole store, and a *pair* is a key with its value
-//! and numbers, as a reply reports it.
+//! One key of etcd's store: what it holds, and how replies and transactions are compared with it.
+//!
+//! A *revision* is the number of a change of the whole store. A *pair* is a key with its value and
+//! numbers, as a reply reports it. A *lease* is a timer whose expiry deletes the keys that are
+//! attached to it.
 //!
 //! A history may begin when the store has contents already, and may not record every field of a
 //! reply. So a whole key can be [`Slot::Unknown`], and each of its numbers can be [`UNRECORDED`].
@@ -12,7 +14,8 @@ use crate::history::Value;
 /// What a key holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Slot {
-    /// The key was neither read nor written in this history, and may have existed before.
+    /// The history does not show whether the key exists, as for a key that it has neither read nor
+    /// written yet.
     Unknown,
     /// The key does not exist.
     Absent,
@@ -55,10 +58,11 @@ impl Slot {
     pub(super) fn after_put(&self, put: &Put, revision: i64) -> Slot {
         let (create, version) = match self {
             Slot::Absent => (revision, 1),
-            // A known version is at least 1. An unknown version stays unknown.
+            // A known version is at least 1, and `UNRECORDED` is -1. Adding 1 to that would give a
+            // version that looks known, so an unknown version needs the second arm.
             Slot::Present(entry) if entry.version > 0 => (entry.create, entry.version + 1),
             Slot::Present(entry) => (entry.create, UNRECORDED),
-            // The put may have created the key, or overwritten it.
+            // The put may have created the key, or overwritten it, so neither number is known.
             Slot::Unknown => (UNRECORDED, UNRECORDED),
         };
         Slot::Present(Entry {
@@ -70,7 +74,8 @@ impl Slot {
         })
     }
 
-    /// The lease that the key is known to be attached to.
+    /// The lease that the key is known to be attached to; `None` if it has none, or that is
+    /// unknown.
     pub(super) fn lease(&self) -> Option<i64> {
         match self {
             Slot::Present(entry) if entry.lease != 0 && entry.lease != UNRECORDED => {
@@ -106,6 +111,7 @@ impl Slot {
         }
     }
 
+    /// Whether the key's value has this relation to `operand`; `None` if that is not known.
     fn compare_value(&self, relation: CompareResult, operand: Value) -> Option<bool> {
         match (self, relation) {
             (Slot::Unknown, _) => None,
@@ -125,8 +131,9 @@ pub fn agrees(entry: &Entry, pair: &KeyValue) -> Result<(), Mismatch> {
     let differs = |actual: i64, reported: i64| {
         actual != UNRECORDED && reported != UNRECORDED && actual != reported
     };
-    // Only the first difference is reported. The text of a `Value` is in the history's table, which
-    // is not available here, so a wrong value is described by its revision.
+    // Only the first difference is reported, so the value comes first. The text of a `Value` is in
+    // the history's table, which is not available here. So a wrong value is described by its
+    // revision.
     let problem = if entry.value != pair.value {
         let reported = match pair.modified {
             UNRECORDED => "unknown number".to_string(),

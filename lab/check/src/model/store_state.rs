@@ -7,9 +7,15 @@
 //! may also be *unnamed* keys, which the history never mentions.
 //!
 //! Each request is applied and checked in one step: the store does what etcd would do, and returns
-//! a [`Mismatch`] if the recorded reply is not the one that etcd would give. A *refusal* is a reply
-//! with one of etcd's errors. It is wrong only if the history shows that its cause did not exist.
-//! It changes nothing, but may reveal that a lease has expired.
+//! a [`Mismatch`] if the recorded reply is not the one that etcd would give. A number that a reply
+//! lacks is `UNRECORDED`, and is not checked. A *pair* is a key with its value and revisions, as a
+//! read returns it.
+//!
+//! A *refusal* is a reply with one of etcd's errors. It is wrong only if the history shows that its
+//! cause did not exist. It changes nothing, but may reveal that a lease has expired.
+//!
+//! A request without a reply may never have arrived. The code here assumes that it did arrive. The
+//! caller, which looks for an order of the requests, also tries the history without it.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +41,7 @@ pub enum Origin {
 pub struct Store {
     /// The revision of the last change of any key, or 1 in a new store.
     pub revision: i64,
-    /// What each key holds, by its rank in [`Names`].
+    /// What each key holds, by its *rank*: its position among the sorted key names in [`Names`].
     slots: Vec<Slot>,
     /// The leases that the history has granted or revoked. Any other lease may exist or not.
     leases: BTreeMap<i64, Lease>,
@@ -53,7 +59,8 @@ enum Lease {
     Granted,
 }
 
-/// Whether a request has changed a key. The effect of several steps is the greatest of theirs.
+/// Whether a request has changed a key, and so creates a revision. The variants ascend, so that the
+/// effect of a transaction is the maximum of the effects of its steps.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Effect {
     Unchanged,
@@ -158,9 +165,10 @@ impl Store {
                 "revision {} was answered, but the store is at {}",
                 range.revision, self.revision
             ))),
-            // A read of an older revision is left to a caller that remembers old contents. A
-            // refusal of the revision as compacted is always accepted, and so is a reply without a
-            // result.
+            // The rest is accepted. The contents at an older revision are not kept, so a read of
+            // them is left to a caller that remembers them. A refusal of the revision as compacted
+            // is not checked, so a wrong one goes unnoticed. A reply without a result has nothing
+            // to check.
             _ => Ok(()),
         }
     }
@@ -174,8 +182,9 @@ impl Store {
         let is_complete = (reply.pairs.len() as i64) < limit;
         // The slots and the pairs are both in key order, so one pass matches them.
         let mut pairs = reply.pairs.iter().peekable();
-        // `count` is the number of keys that are known to exist in the range so far. It is not
-        // exact if the limit may have hidden an unknown or unnamed key.
+        // `count` is the number of keys that are known to exist in the range so far. A complete
+        // reply shows every key, so the count is then exact. Otherwise the limit may have hidden an
+        // unnamed key, or an unknown one (see the last arm below).
         let mut count = 0;
         let mut is_count_exact = is_complete || !self.may_have_unnamed_keys(range.end);
         for rank in names.ranks(range.key, range.end) {
@@ -187,7 +196,7 @@ impl Store {
                 }
                 (Slot::Present(entry), None) => {
                     count += 1;
-                    // Only the limit excuses the omission of a key that exists.
+                    // A key that exists may be missing only if `limit` keys come before it.
                     if count <= limit {
                         let written = entry.modified;
                         let problem = format!("a key written at revision {written} is missing");
@@ -202,10 +211,13 @@ impl Store {
                     count += 1;
                     self.slots[rank] = Slot::learned_from(pair);
                 }
+                // A complete reply would have had the key, so the key does not exist.
                 (Slot::Unknown, None) if is_complete => self.slots[rank] = Slot::Absent,
+                // The key may be absent, or hidden by the limit. It stays unknown.
                 (Slot::Unknown, None) => is_count_exact = false,
             }
         }
+        // The loop has taken every pair that is in the range and in key order.
         if let Some(extra) = pairs.next() {
             return Err(Mismatch(format!(
                 "a key is answered twice, out of order or out of range (modified at {})",
@@ -231,8 +243,8 @@ impl Store {
         put: &Put,
         body: Option<&ReplyBody>,
     ) -> Result<Effect, Mismatch> {
-        // The put itself wrote nothing. Any effect is that of the expiry, which deleted the keys of
-        // the lease.
+        // etcd refused the put because its lease is missing, so the put wrote nothing. But the
+        // refusal may reveal that the lease has expired, which deleted the keys of that lease.
         if let Some(ReplyBody::LeaseRefused) = body {
             return Ok(self.note_expiry(put.lease));
         }
@@ -263,7 +275,8 @@ impl Store {
         self.delete(names, range, reported)
     }
 
-    /// Deletes a range. `reported` is the number of keys in it according to the reply.
+    /// Deletes a range. `reported` is the number of deleted keys according to the reply, or
+    /// `UNRECORDED`.
     fn delete(
         &mut self,
         names: &Names,
@@ -280,7 +293,8 @@ impl Store {
             }
             *slot = Slot::Absent;
         }
-        // Keys from before the history count too, so only the bounds of the number are known.
+        // The deletion removed every present key. It may also have removed each unknown key, and
+        // any number of unnamed ones. So only the bounds of the number are known.
         let at_most =
             if self.may_have_unnamed_keys(range.end) { i64::MAX } else { present + unknown };
         if reported != UNRECORDED && !(present..=at_most).contains(&reported) {
@@ -296,15 +310,19 @@ impl Store {
         }
         // A deletion creates a revision only if it removes a key. If no key was known to exist and
         // the reply has no count, nothing shows whether it did.
-        Ok(if present > 0 || reported > 0 {
+        let has_removed_key = present > 0 || reported > 0;
+        let may_have_removed_key = reported == UNRECORDED && at_most > 0;
+        Ok(if has_removed_key {
             Effect::Changed
-        } else if reported == UNRECORDED && at_most > 0 {
+        } else if may_have_removed_key {
             Effect::Unclear
         } else {
             Effect::Unchanged
         })
     }
 
+    /// A transaction runs its branch `then` if all its comparisons hold, and else its branch
+    /// `otherwise`. The field `succeeded` of the reply says whether they held.
     fn on_txn(
         &mut self,
         names: &Names,
@@ -319,6 +337,7 @@ impl Store {
                 return Ok(Effect::Unchanged);
             }
             Some(ReplyBody::Txn { succeeded, replies }) => (*succeeded, &replies[..]),
+            // There is no reply, or its contents were not recorded.
             _ => (None, &[][..]),
         };
         let succeeded = match (self.all_hold(names, &txn.compares), reported) {
@@ -381,7 +400,8 @@ impl Store {
         reply: Option<&Reply>,
     ) -> bool {
         let Request::Txn(txn) = request else { return false };
-        let is_open = match reply.map(|reply| &reply.body) {
+        let is_choice_open = match reply.map(|reply| &reply.body) {
+            // The reply names the branch.
             Some(ReplyBody::Txn { succeeded: Some(_), .. }) => false,
             // The transaction was answered, but its branch was not recorded. The choice matters if
             // either branch writes.
@@ -390,7 +410,7 @@ impl Store {
             // the caller also tries. So the choice is a guess only if both branches write.
             None => !only_reads(&txn.then) && !only_reads(&txn.otherwise),
         };
-        is_open && self.all_hold(names, &txn.compares).is_none()
+        is_choice_open && self.all_hold(names, &txn.compares).is_none()
     }
 
     /// Whether all comparisons hold; `None` if that depends on unknown contents. One comparison
@@ -424,6 +444,7 @@ impl Store {
 
     fn on_lease_revoke(&mut self, id: i64, body: Option<&ReplyBody>) -> Effect {
         match body {
+            // etcd refuses to revoke a lease that does not exist, so the lease may have expired.
             Some(ReplyBody::LeaseRefused) => self.note_expiry(id),
             _ => self.end_lease(id),
         }
@@ -436,11 +457,8 @@ impl Store {
         // or a key is attached to it. Any other lease may never have existed. The ID 0 stands for
         // no lease.
         let is_granted = lease != 0 && self.leases.get(&lease) == Some(&Lease::Granted);
-        if is_granted || self.expirable().contains(&lease) {
-            self.end_lease(lease)
-        } else {
-            Effect::Unchanged
-        }
+        let has_existed = is_granted || self.expirable().contains(&lease);
+        if has_existed { self.end_lease(lease) } else { Effect::Unchanged }
     }
 
     /// Ends a lease, by revocation or expiry. If it has keys, they are deleted at one new revision.
@@ -453,7 +471,8 @@ impl Store {
     /// Ends a lease, and deletes its keys. The caller advances the revision.
     fn end_lease(&mut self, lease: i64) -> Effect {
         let is_known = self.leases.insert(lease, Lease::Revoked).is_some();
-        // A lease from before the history may have keys from before the history.
+        // A lease that the history has neither granted nor revoked is from before the history.
+        // Unless the store was fresh, it may have keys that no reply has shown.
         let may_have_old_keys = self.has_unnamed_keys && !is_known;
         let mut effect = if may_have_old_keys { Effect::Unclear } else { Effect::Unchanged };
         for slot in &mut self.slots {
@@ -471,15 +490,17 @@ impl Store {
         effect
     }
 
-    /// Whether a lease was revoked or has expired. The ID 0 stands for no lease, and never is.
+    /// Whether a lease was revoked or has expired. This is false for the ID 0, which stands for no
+    /// lease.
     pub(crate) fn is_revoked(&self, lease: i64) -> bool {
         lease != 0 && self.leases.get(&lease) == Some(&Lease::Revoked)
     }
 
     fn on_compact(&mut self, revision: i64, body: Option<&ReplyBody>) -> Checked {
         // etcd refuses to compact at a revision that is compacted already. Until the history shows
-        // a compaction, one from outside the history may explain any such refusal. A refusal of the
-        // revision as a future one is not checked.
+        // a compaction, one from outside the history may explain any such refusal. From then on,
+        // the history is assumed to show every compaction. A refusal of the revision as a future
+        // one is not checked.
         let is_known_uncompacted = self.compacted != 0 && revision > self.compacted;
         match body {
             Some(ReplyBody::Compacted) if is_known_uncompacted => Err(Mismatch(format!(
@@ -496,7 +517,8 @@ impl Store {
 }
 
 /// The result of a request that attaches a key to a revoked lease. etcd refuses such a request, and
-/// without a reply that may be what happened.
+/// without a reply that may be what happened. The callers have handled a recorded refusal already,
+/// so any `body` here means that the request was wrongly accepted.
 fn refused_for_lease(lease: i64, body: Option<&ReplyBody>) -> Result<Effect, Mismatch> {
     match body {
         None => Ok(Effect::Unchanged),

@@ -35,11 +35,14 @@ impl Model for Versioned<'_> {
         (0, Value::NIL)
     }
 
+    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
+    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
         let (version, value) = *state;
         match (call, reply) {
             (Call::Read, Some(Reply::Values(pair))) => {
                 let [version_read, value_read] = pair[..] else { return None };
+                // If the reply has no version, only its value is checked.
                 let version_agrees = self.number(version_read).is_none_or(|read| read == version);
                 if version_agrees && value_read == value { Some(*state) } else { None }
             }
@@ -51,7 +54,8 @@ impl Model for Versioned<'_> {
                 Some(Reply::Flag(false)) => None,
                 _ => after_write(version, *new, reply),
             },
-            // The comparison fails, so any reply but "false" is wrong.
+            // The comparison fails, so nothing is written and the version stays. The reply must be
+            // "false" or unknown.
             (Call::Cas { .. }, None | Some(Reply::Flag(false))) => Some(*state),
             (Call::Delete, _) => Some((0, Value::NIL)),
             _ => None,
@@ -59,8 +63,9 @@ impl Model for Versioned<'_> {
     }
 
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
-        // A compare-and-set that is answered "false" changes nothing either. Leaving it out here
-        // only costs the search time.
+        // The search for an order of the operations places these calls as soon as their reply fits,
+        // and tries no other position. A compare-and-set that is answered "false" would qualify
+        // too. Leaving it out costs the search time, but changes no verdict.
         matches!(call, Call::Read)
     }
 }

@@ -11,8 +11,9 @@
 //! | a deletion, answered at revision 9 | writes the tombstone "deleted at 9" |
 //! | a read at revision 10 that finds no key | reads the last tombstone up to 10, or else nil |
 //!
-//! A *pair* is a key with its value and revisions, and a *tombstone* is a value that stands for a
-//! deletion.
+//! A *revision* is the number of a change of the whole store, and a *pair* is a key with its value
+//! and revisions. A *tombstone* is a value that stands for a deletion. Each deletion has its own,
+//! because the checkers could not tell several writes of nil apart.
 //!
 //! A transaction is split into its operations on single keys, and a range into reads of the keys
 //! that it returned. A violation by the registers is one by the store. But atomicity is not
@@ -20,8 +21,9 @@
 //! `Registers::cut`. After any loss, a level that holds for the registers is reported as unknown
 //! for the store.
 //!
-//! The conversion is our own. One pass collects the known changes of each key and sorts them, and a
-//! second pass converts the operations.
+//! The conversion is our own. A first pass collects the known changes of each key, and a second
+//! pass converts the operations. The second needs those changes where no reply has the revision:
+//! for a read that finds no key, and for a put that got no reply.
 
 use hashbrown::HashMap;
 
@@ -77,6 +79,7 @@ impl KnownChanges {
     fn note_reply(&mut self, request: &Request, reply: &Reply) {
         let revision = reply.revision;
         match (request, &reply.body) {
+            // `Nothing` is the body of a put that succeeded. Any other body is a refusal.
             (Request::Put(put), ReplyBody::Nothing) => self.note_put(put, revision),
             // A deletion of no key changed nothing, and one of several keys does not name them.
             (Request::Delete(range), ReplyBody::Deleted(1)) => self.note_delete(range, revision),
@@ -123,9 +126,10 @@ impl KnownChanges {
 
     /// The first revision at which the key of `put` is known to have got its value.
     ///
-    /// This identifies the put only if no other put gives the key the same value. Otherwise the
-    /// choice of the first is arbitrary, and two puts then write the same revision. The causal
-    /// checkers need unique values, so they may report their levels as unknown.
+    /// This is a guess at the revision of a put that got no reply. It is right only if no other put
+    /// gives the key the same value. Otherwise the choice of the first is arbitrary, and two puts
+    /// then write the same revision. The causal checkers need unique values, so they may report
+    /// their levels as unknown.
     fn revision_of(&self, put: &Put) -> Option<i64> {
         let changes = self.by_key.get(&put.key)?;
         let (revision, _) = changes.iter().find(|(_, change)| *change == Change::Put(put.value))?;
@@ -158,6 +162,7 @@ impl Conversion<'_> {
     fn run(&mut self) {
         let operation = self.operation;
         let Call::Etcd(request) = &operation.call else { return };
+        // These requests neither read nor write a key, so leaving them out is no loss.
         let touches_no_key = matches!(
             **request,
             Request::Other
@@ -169,6 +174,7 @@ impl Conversion<'_> {
             return;
         }
         match &operation.outcome {
+            // A failed request did not happen.
             Outcome::Failed => {}
             Outcome::Ok(AnyReply::Etcd(reply)) => self.answered(request, reply),
             // A success without etcd's reply has no revision, and so is treated like a timeout.
@@ -179,7 +185,8 @@ impl Conversion<'_> {
     fn answered(&mut self, request: &Request, reply: &Reply) {
         let revision = reply.revision;
         match (request, &reply.body) {
-            // etcd refuses a put without naming a revision, so `put` counts a refusal as a loss.
+            // The body needs no check. etcd's refusal of a put has no revision, so the method `put`
+            // adds no write for it, and counts a loss.
             (Request::Put(put), _) => self.put(put, revision),
             (Request::Range(range), ReplyBody::Range(found)) => self.range(range, found, revision),
             (Request::Delete(range), ReplyBody::Deleted(count)) => {
@@ -197,9 +204,9 @@ impl Conversion<'_> {
         }
     }
 
-    /// Converts a request that may or may not have taken effect. Only puts are converted, because a
-    /// read of a pair needs a write to explain it. A deletion needs no counterpart: its revision is
-    /// not known, so `absent` never lets a read return its tombstone.
+    /// Converts a request that may or may not have taken effect. A put becomes a write of unknown
+    /// outcome, because a read may have returned its pair. A deletion is left out. No read needs
+    /// it: its revision is not known, so `absent` never lets a read return its tombstone.
     fn unanswered(&mut self, request: &Request) {
         match request {
             Request::Put(put) => self.unanswered_put(put),
@@ -217,9 +224,9 @@ impl Conversion<'_> {
                         TxnOp::Range(_) => {}
                     }
                 }
-                // The registers do not show that the puts of a branch are atomic, or that the two
-                // branches exclude each other.
-                // A deletion is left out, and counts as it does outside a transaction.
+                // A single put loses nothing. For several, the registers do not show that the puts
+                // of a branch are atomic, or that the two branches exclude each other. A deletion
+                // is left out, which is a loss here as it is outside a transaction.
                 if puts > 1 || has_deletion {
                     self.count_loss();
                 }
@@ -272,8 +279,9 @@ impl Conversion<'_> {
     }
 
     fn range(&mut self, range: &Range, found: &RangeReply, revision: i64) {
-        // A read at an old revision says nothing about the present, and would look stale. For the
-        // same reason, leaving it out is no loss.
+        // The request names a revision; 0 would ask for the current one. Such a read may rightly
+        // return old data, which would look stale on a register. It says nothing about the present,
+        // so leaving it out is no loss.
         if range.revision > 0 {
             return;
         }
@@ -323,7 +331,8 @@ impl Conversion<'_> {
                 let tombstone = self.deleted_at(deleted_at);
                 self.add_read(key, tombstone);
             }
-            // The deletion is not known: a lease may have ended, or a request timed out. A read of
+            // The last known change is a put, so an unknown deletion must have followed it: a lease
+            // may have ended, or a request timed out. There is no tombstone to read, and a read of
             // nil would look stale, so leave the read out.
             Some((_, Change::Put(_))) => self.count_loss(),
         }

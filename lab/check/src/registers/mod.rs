@@ -1,11 +1,14 @@
-//! Converts histories whose replies count writes to one plain register for each key, to check the
-//! levels below linearizability.
+//! Converts histories whose replies number the writes to one plain register for each key. This
+//! serves to check the consistency levels that are weaker than linearizability.
 //!
-//! The causal checkers and the session guarantees need the write that each read saw. They find it
-//! by the value, and so need unique values. A store that numbers its writes has something better:
-//! the conversion uses that number as the value. `etcd` does so with the revisions of etcd's store,
-//! and `versioned` with the versions of a register. The *session guarantees* are the levels about
-//! what a single client sees, such as read-your-writes.
+//! The checkers of causal consistency need the write that each read saw. So do those of the
+//! *session guarantees*: the levels about what a single client sees, such as read-your-writes. They
+//! find that write by the value, which fails if two writes have the same value. The number of a
+//! write is unique, so the conversion uses it as the value. For example, two puts of "a" at
+//! revisions 5 and 7 become writes of 5 and 7.
+//!
+//! The module `etcd` converts the revisions of etcd's store, and `versioned` the versions of a
+//! register.
 
 mod etcd;
 mod plain;

@@ -1,12 +1,15 @@
 //! Converts versioned registers to plain ones, to check the levels below linearizability.
 //!
-//! A versioned register counts its writes, and each reply has the version. Values may repeat, but
-//! versions do not, so the version becomes the value: a write of "a" that is answered with version
-//! 3 writes 3, and a read of `[3 "a"]` reads 3. Version 0 becomes nil, the initial value.
+//! The checkers of those levels find the write that a read saw by its value, so they need unique
+//! values. A versioned register counts its writes, and each reply has the version. Values may
+//! repeat, but versions do not, so the version becomes the value: a write of "a" that is answered
+//! with version 3 writes 3, and a read of `[3 "a"]` reads 3. Version 0 becomes nil, the initial
+//! value.
 //!
 //! A write of unknown outcome has no reply, and so no version. It gets one if a read returns its
 //! value with a version that no answered write has. If several such writes have that value, any of
-//! them may be the source, so the read is left out and counted in [`Registers::cut`].
+//! them may be the source, so the read is left out and counted in [`Registers::cut`]. Once that
+//! count is above 0, the registers can refute a level, but not prove it.
 //!
 //! A delete resets the version to 0, so versions repeat after it. An answered write without a
 //! version leaves a version that no write claims. In both cases a correct read could look like a
@@ -43,9 +46,9 @@ struct Converter<'a> {
     registers: Registers,
     /// Each key with each version that the reply to a write reported.
     acknowledged: hashbrown::HashSet<(Key, i64), foldhash::fast::FixedState>,
-    /// The same, each with the value of that write.
+    /// The key, version and value of each write whose reply reported a version.
     written: hashbrown::HashSet<(Key, i64, Value), foldhash::fast::FixedState>,
-    /// The keys whose versions do not identify their writes.
+    /// The keys with a delete, or with an answered write that has no version. They are left out.
     untracked: hashbrown::HashSet<Key, foldhash::fast::FixedState>,
     /// The positions of the writes of unknown outcome, by key and value.
     unknown_writes: Map<(Key, Value), Vec<u32>>,
@@ -112,14 +115,17 @@ impl<'a> Converter<'a> {
                 let seen = self.convert_seen(operation.key, (*version).max(1) - 1, *expected);
                 let new = self.intern(Datum::Int(*version));
                 let Some(expected) = seen else {
-                    // Other operations may have read the new version, so the write must stay.
+                    // The write that the comparison saw is ambiguous, so the comparison is left
+                    // out. The write must stay, because other operations may have read the new
+                    // version.
                     self.registers.cut += 1;
                     return Some((Call::Write(new), Outcome::Ok(Reply::Done)));
                 };
                 Some((Call::Cas { expected, new }, Outcome::Ok(Reply::Flag(true))))
             }
-            // No read returns this placeholder. `finish` replaces it if the version is revealed. A
-            // compare-and-set becomes a plain write, because the version that it saw is not known.
+            // The version is not known, so the operation writes a unique placeholder that no read
+            // returns. `finish` replaces it if a read reveals the version. A compare-and-set
+            // becomes a plain write, because the version that it saw is not known either.
             (Call::Write(_) | Call::Cas { .. }, Outcome::Unknown) => {
                 let placeholder =
                     self.intern(Datum::text(format!("written by operation {position}")));
@@ -142,12 +148,11 @@ impl<'a> Converter<'a> {
     /// The plain value for a version that an operation saw with `value`. It is `None` if several
     /// writes of unknown outcome may have created that version.
     fn convert_seen(&mut self, key: Key, version: i64, value: Value) -> Option<Value> {
-        // The version alone would hide that the operation saw another value than was written. So it
-        // gets a text that nobody writes, which the checkers report as a violation.
-        let needs_answered_write = match version {
-            0 => value != Value::NIL,
-            _ => self.acknowledged.contains(&(key, version)),
-        };
+        let is_acknowledged = self.acknowledged.contains(&(key, version));
+        // The right value is known for version 0, which is nil, and for the version of an answered
+        // write. The version alone would hide that the operation saw another value. So such an
+        // operation reads a text that nobody writes, which the checkers report as a violation.
+        let needs_answered_write = if version == 0 { value != Value::NIL } else { is_acknowledged };
         if needs_answered_write && !self.written.contains(&(key, version, value)) {
             let text = format!("{} at version {version}", self.history.value(value));
             return Some(self.intern(Datum::text(text)));
@@ -156,19 +161,22 @@ impl<'a> Converter<'a> {
             return Some(Value::NIL);
         }
         let seen = self.intern(Datum::Int(version));
-        if self.acknowledged.contains(&(key, version)) {
+        if is_acknowledged {
             return Some(seen);
         }
+        // No answered write created the version, so a write of unknown outcome must have.
         match self.unknown_writes.get(&(key, value)).map(Vec::as_slice) {
             // No write explains the read. Keep it, so that the checkers report the violation.
             None | Some([]) => Some(seen),
             // Only this write can have created the version, so `finish` makes it write that
-            // version. If it was seen at another version too, the reads of that one are left
-            // without a write. That is right, because one write creates only one version.
+            // version. If its value was seen at two versions, the last one noted here wins, and the
+            // reads of the other become a violation. That is right, because one write creates only
+            // one version.
             Some([only_write]) => {
                 self.revealed.insert(*only_write, seen);
                 Some(seen)
             }
+            // Any of several writes may be the source, and a wrong guess could invent a violation.
             Some(_) => None,
         }
     }
