@@ -3,6 +3,9 @@
 //! A store that refuses every read cannot return a wrong value, so its history passes every check.
 //! To report that as a success would hide a broken store or a broken test. The functions here never
 //! find a violation: they give a warning, or a reason to turn "holds" into "unknown".
+//!
+//! An operation *succeeded* if it got a reply, even a reply that says that a comparison was false.
+//! Otherwise it *failed*, and certainly had no effect, or it *timed out*, and may have had one.
 
 use crate::history::{
     Access, AccessKind, Call, History, Operation, Outcome, Reply, Warning, WarningKind,
@@ -25,16 +28,16 @@ fn is_read(access: &Access) -> bool {
 fn has_read(operation: &Operation) -> bool {
     match &operation.call {
         Call::Txn(accesses) => accesses.iter().any(is_read),
-        // An answered comparison reveals something about the value. A compare-and-set without a
-        // reply counts only as an attempt to write.
+        // The reply to a compare-and-set reveals something about the value, so a test needs no
+        // plain reads to observe the store. Without a reply, it counts only as an attempt to write.
         Call::Cas { .. } => operation.is_ok(),
         call => matches!(call, Call::Read | Call::Dequeue),
     }
 }
 
 /// Whether an operation counts as an attempt to put data into the store. Requests to etcd are not
-/// inspected: all of them count as writes, and none as a read. So `one_sided` never casts doubt on
-/// a history of etcd.
+/// inspected: all of them count as writes, and none as a read. `one_sided` stops at a history
+/// without reads, so it never casts doubt on a history of etcd.
 fn has_write(operation: &Operation) -> bool {
     match &operation.call {
         Call::Txn(accesses) => !accesses.iter().all(is_read),
@@ -44,11 +47,12 @@ fn has_write(operation: &Operation) -> bool {
 
 /// A warning if nearly all operations, reads or writes have failed or timed out. Reads and writes
 /// are also counted separately, because many successful reads would hide that nearly all writes
-/// failed, and the other way round.
+/// failed, and the other way round. There is at most one warning, and the most general comes first.
 pub(crate) fn few_successes(history: &History) -> Option<Warning> {
     let message = few_successes_among(history, "operations", |_| true)
         .or_else(|| few_successes_among(history, "writes", has_write))
         .or_else(|| few_successes_among(history, "reads", has_read))?;
+    // The warning is about no particular line of the input, which 0 stands for.
     Some(Warning { kind: WarningKind::Assumption, line: 0, message, count: 1 })
 }
 
@@ -66,10 +70,14 @@ fn few_successes_among(
             succeeded += usize::from(operation.is_ok());
         }
     }
-    // A group without any success gets no warning, because the verdict itself must mention that.
-    // `one_sided` decides it for the reads and the writes, and `evidence::without_success` for all
-    // operations.
-    if succeeded == 0 || succeeded * ATTEMPTS_PER_SUCCESS > attempts {
+    // For a group without any success, a warning would be too weak. Other functions decide whether
+    // the verdict becomes unknown: `one_sided` for the reads and the writes, and
+    // `evidence::without_success` for all operations.
+    if succeeded == 0 {
+        return None;
+    }
+    let is_success_rare = succeeded * ATTEMPTS_PER_SUCCESS <= attempts;
+    if !is_success_rare {
         return None;
     }
     Some(format!(
@@ -77,13 +85,14 @@ fn few_successes_among(
     ))
 }
 
-/// A sentence if the store refused all reads, or all writes. Its history is then consistent
-/// whatever it does.
+/// The reason to doubt a history in which no read succeeded, or all writes failed. Without a read,
+/// nothing shows what the store holds. Without a write, there was nothing that it could lose.
 pub(crate) fn one_sided(history: &History) -> Option<String> {
     let reads = history.operations.iter().filter(|operation| has_read(operation));
     if !reads.clone().any(Operation::is_ok) {
-        // The writes need no look here. If they all failed too, then nothing succeeded at all, and
-        // `evidence::without_success` reports that.
+        // This returns `None` if the reads are too few, without checking the writes. No case is
+        // lost: if all writes failed too, nothing succeeded, and `evidence::without_success` says
+        // so.
         return none_succeeded(reads.count(), "reads");
     }
     // Unlike a read, a write that timed out may have taken effect, so it is not a refusal.

@@ -1,10 +1,15 @@
-//! The requests, replies and watch events of etcd's store, in a compact form for millions of
-//! operations.
+//! The requests, replies and watch events in a recorded history of etcd. Importers produce these
+//! types, and the checkers compare them with a *model*, which computes what a correct store would
+//! answer. They are compact, because a history may have millions of operations.
 //!
 //! etcd numbers its changes. The *revision* is one counter for the whole store, which grows by one
 //! with each request that changes a key. A key's *version* counts its writes since it was created.
 //! A key may be attached to a *lease*, and is deleted when that lease expires or is revoked. A
-//! *watch* streams the changes of a range of keys to a client.
+//! *watch* streams the changes of a range of keys to a client. Each reply has a *header* with the
+//! store's revision at that moment.
+//!
+//! Tools differ in how much of a reply they record. So many fields have a value for "not recorded",
+//! such as `UNRECORDED` or `None`, and the checkers skip a field that has this value.
 //!
 //! Keys and values are *interned*: each is a small number, which a table of the history turns back
 //! into text. A range is `[key, end)` as in etcd's API, with [`RangeEnd`] for its three forms. Only
@@ -24,9 +29,10 @@ pub enum Request {
     Delete(DeleteRange),
     /// Run one of two lists of operations, atomically and at one revision.
     Txn(Txn),
-    /// Grant a lease. The ID is the client's, or the one in the server's reply.
+    /// Grant a lease.
     LeaseGrant {
-        /// The ID of the new lease.
+        /// The ID of the new lease. If the client left the choice to the server, this is the ID in
+        /// the server's reply.
         id: i64,
         /// The time to live in seconds; 0 if it was not recorded.
         ttl: i64,
@@ -46,8 +52,8 @@ pub enum Request {
         /// The oldest revision that can still be read.
         revision: i64,
     },
-    /// A request that neither reads keys nor changes anything (defragment, status): only its
-    /// revision is judged.
+    /// A request that neither reads keys nor changes anything, such as defragment or status. Only
+    /// the revision in its reply's header is checked.
     Other,
 }
 
@@ -56,7 +62,8 @@ pub enum Request {
 pub enum RangeEnd {
     /// The range is its first key alone.
     Single,
-    /// The range ends before this key. Keys are compared by their names, not by their numbers.
+    /// The range ends before this key. Keys are ordered by their text, not by their interned
+    /// numbers.
     Until(Key),
     /// The range has every key from its first key on.
     Open,
@@ -115,7 +122,7 @@ pub struct Compare {
     pub key: Key,
     /// The field to compare, and the operand to compare it with.
     pub target: CompareTarget,
-    /// The comparison operator.
+    /// The comparison operator, which etcd's API calls `result`.
     pub result: CompareResult,
 }
 
@@ -178,8 +185,8 @@ pub struct KeyValue {
 }
 
 /// Stands for a number that the input did not record, and that is therefore not checked. It cannot
-/// be 0, which is a valid lease and a valid count. Only the revision in a header uses 0 instead,
-/// because a store's revisions start at 1.
+/// be 0, which as a lease means "no lease", and as a count "no keys". The revision in a header and
+/// a lease's time to live do use 0 for "not recorded", because their real values start at 1.
 pub const UNRECORDED: i64 = -1;
 
 /// The store's reply to a [`Request`].
@@ -192,6 +199,10 @@ pub struct Reply {
 }
 
 /// The content of a reply without its revision.
+///
+/// The three refusals are replies, and not failed operations, because they say something about the
+/// store's state that can be wrong. For example, `Compacted` claims that a compaction has reached
+/// the requested revision.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ReplyBody {
     /// Success without further content, as for a put.
@@ -220,7 +231,8 @@ pub enum ReplyBody {
 pub struct RangeReply {
     /// The pairs, in key order.
     pub pairs: Box<[KeyValue]>,
-    /// The number of keys in the range, independent of the limit, or [`UNRECORDED`].
+    /// The number of keys in the range, or [`UNRECORDED`]. It exceeds the number of pairs if the
+    /// request's limit cut them off.
     pub count: i64,
 }
 
@@ -256,7 +268,8 @@ pub struct WatchStream {
     pub line: u32,
 }
 
-/// Whether a watch asked for progress notifications.
+/// Whether a watch asked for *progress notifications*: responses without events, which say up to
+/// which revision all events have been sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
     /// The request set `progress_notify`.

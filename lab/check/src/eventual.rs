@@ -12,11 +12,11 @@
 //! - A write of unknown outcome may still take effect, so a key with one is never at rest.
 //! - If the times of different processes cannot be compared, the run is assumed to have ended idle.
 //!   Every read then counts as at rest, even if a write has an unknown outcome.
-//! - A read of a value that was never written violates this level, like every other.
+//! - A read of a value that was never written is a violation, as at every other consistency level.
 //! - Sets and counters have their own check, in `convergence`.
 //!
-//! Linearizable histories converge. No other level guarantees it, because only real time bounds
-//! when a write arrives.
+//! Linearizable histories converge. The weaker levels ignore real time, so they allow a process to
+//! read an old value long after a write has completed, and do not guarantee convergence.
 //!
 //! # Staleness
 //!
@@ -24,7 +24,8 @@
 //! value's own write had completed. The *age* of a read is the time from then to its invocation. If
 //! 1 is written from time 0 to 10 and 2 from 20 to 30, a read of 1 that begins at 45 has age 15.
 //! The age is a lower bound, because the store's own order of concurrent writes is not known. It
-//! needs a shared clock, and reads that identify their write.
+//! needs a shared clock, and the write that each read saw. `ReadsFrom` finds those writes, provided
+//! that no value which was read was written twice.
 //!
 //! Both computations take O(n log n) time for n operations.
 
@@ -39,7 +40,8 @@ use crate::verdict::{Evidence, Exhausted, Limit, Staleness, Verdict};
 const ALGORITHM: &str = "last reads at rest";
 
 /// Checks convergence, and measures staleness if the history has one clock and determines which
-/// write each read saw. It needs no search, and so ignores the budget.
+/// write each read saw. Returns the verdict, the name of the algorithm, and the staleness. It needs
+/// no search, and so ignores the budget.
 ///
 /// ```
 /// use synod_check::{budget::Budget, eventual, generate::Script};
@@ -69,6 +71,8 @@ pub(crate) fn check_with_final_reads(
     }
     let (verdict, staleness) = match ReadsFrom::of(history) {
         Ok(reads_from) => {
+            // A read "out of thin air" returned a value that was never written. Comparing the last
+            // reads would miss that, because all processes may agree on such a value.
             let verdict = match reads_from.thin_air() {
                 Some(read) => never_written(history, reads_from.origin(read)),
                 None => compare_last_reads(history),
@@ -122,8 +126,9 @@ fn compare_last_reads(history: &History) -> Verdict {
     let Some([one, other]) = disagreement(history, &rest_times(history)) else {
         return Verdict::holds();
     };
-    // A recorded run is assumed to end idle. An exercise, which a person wrote in textbook
-    // notation, need not, so its last reads may precede the writes.
+    // Without a shared clock, the reads are at rest only by the assumption that the run ended idle.
+    // That is not assumed of an exercise, which a person wrote in textbook notation. Its last reads
+    // may have come before a write, so their difference proves nothing.
     if history.is_exercise() && history.clock == Clock::PerProcess {
         let progress = "last reads differ, but without times they may precede a write".to_string();
         return Verdict::Unknown(Exhausted { limit: Limit::NoSharedClock, progress });
@@ -139,7 +144,8 @@ fn compare_last_reads(history: &History) -> Verdict {
     })
 }
 
-/// Whether each process's last read of each key, whenever it was, returned the same as the others'.
+/// Whether each process's last read of each key returned the same as the others'. Unlike `check`,
+/// this ignores times and counts every read as at rest.
 ///
 /// ```
 /// use synod_check::{eventual, generate::Script};
@@ -151,8 +157,8 @@ pub fn last_reads_agree(history: &History) -> bool {
     disagreement(history, &vec![Time::MIN; history.keys.len()]).is_none()
 }
 
-/// For each key, the time after which its reads are at rest. That is [`NEVER`] if a write of the
-/// key has an unknown outcome.
+/// For each key, the time after which its reads are at rest. A write of unknown outcome has the
+/// completion time [`NEVER`], the greatest of all times, so no read of its key is at rest.
 fn rest_times(history: &History) -> Vec<Time> {
     // `Time::MIN` puts every read at rest. That is right for a key without writes, and is assumed
     // for all keys if the times of different processes cannot be compared.
@@ -182,11 +188,13 @@ fn disagreement(history: &History, rest_times: &[Time]) -> Option<[u32; 2]> {
     for (position, operation) in (0..).zip(&history.operations) {
         let Some(value) = value_surely_read(operation) else { continue };
         let key = operation.key;
-        if operation.invoked > rest_times[key.0 as usize] {
+        // The operations are sorted by invocation, so a process's later read replaces its earlier.
+        let is_at_rest = operation.invoked > rest_times[key.0 as usize];
+        if is_at_rest {
             last_reads.insert((key, operation.process), LastRead { key, position, value });
         }
     }
-    // The reads of a key are adjacent, so if any two differ, then two neighbours do.
+    // The map is sorted by key, so if any two differ, then two neighbours do.
     for (one, next) in last_reads.values().zip(last_reads.values().skip(1)) {
         if one.key == next.key && one.value != next.value {
             return Some([one.position, next.position]);
@@ -210,15 +218,16 @@ fn staleness(history: &History, reads_from: &ReadsFrom) -> Option<Staleness> {
     let mut buckets: BTreeMap<i64, u64> = BTreeMap::new();
     for read in reads_from.ops() {
         // `Nothing` is an operation that does not read, and `ThinAir` a read of a value that was
-        // never written. Neither has an age.
+        // never written. Neither has an age. The initial value counts as written at `Time::MIN`, so
+        // that every write replaces it.
         let written = match reads_from.source(read) {
             Source::Nothing | Source::ThinAir => continue,
             Source::Initial => Time::MIN,
             Source::Write(write) => operation(history, reads_from, write).completed,
         };
-        // The initial value counts as written at `Time::MIN`, so every write replaces it. A read is
-        // fresh unless its value was certainly replaced before the read began. Equal times do not
-        // order two events, so an age of 0 is fresh too.
+        // A read is fresh unless its value was certainly replaced before the read began. Equal
+        // times do not order two events, so an age of 0 is fresh too. The subtraction saturates
+        // because `replaced` may be `NEVER`, and the input's times may be negative.
         let replaced = replacements.first_after(reads_from.key(read), written);
         let age = operation(history, reads_from, read).invoked.saturating_sub(replaced);
         if replaced == NEVER || age <= 0 {
@@ -246,7 +255,8 @@ struct Replacements<'a> {
     /// All writes, sorted by key and then by invocation.
     writes: Vec<Op>,
     /// For each index into `writes`, the earliest completion among that write and the later ones of
-    /// its key.
+    /// its key. The write that is invoked first need not complete first: writes from 10 to 50 and
+    /// from 20 to 30 both have the entry 30.
     earliest_completion: Vec<Time>,
 }
 
@@ -269,6 +279,8 @@ impl<'a> Replacements<'a> {
     /// there is none.
     fn first_after(&self, key: u32, written: Time) -> Time {
         let Replacements { history, reads_from, .. } = *self;
+        // Skip the writes of earlier keys, and the writes of `key` that were invoked until
+        // `written`. If that leaves no write of `key`, `next` is at another key or at the end.
         let next = self.writes.partition_point(|&write| {
             (reads_from.key(write), operation(history, reads_from, write).invoked) <= (key, written)
         });
@@ -279,8 +291,10 @@ impl<'a> Replacements<'a> {
     }
 }
 
-/// The upper bound of an age's bucket: the smallest power of two that is not below the age. Above
-/// 2^62 no such power fits into an `i64`, so the bound is `i64::MAX`.
+/// The upper bound of an age's bucket in the histogram.
+///
+/// It is the smallest power of two that is not below the age. Above 2^62 no such power fits into an
+/// `i64`, so the bound is `i64::MAX`.
 fn bucket_bound(age: i64) -> i64 {
     age.cast_unsigned()
         .checked_next_power_of_two()

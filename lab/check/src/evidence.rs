@@ -1,6 +1,7 @@
 //! Verdicts and evidence that several checkers build in the same way.
 //!
-//! Evidence names an operation by its *position*, which is its index in the history's operations.
+//! *Evidence* is the proof that a history violates a consistency level: some operations, and a
+//! sentence. It names an operation by its *position*, its index in the history's operations.
 
 use crate::explain::words;
 use crate::history::{History, Operation};
@@ -8,8 +9,8 @@ use crate::reading;
 use crate::verdict::{Evidence, Exhausted, Limit, Verdict};
 
 /// An unknown verdict if no operation succeeded and no watch was recorded; otherwise `None`. Such a
-/// history violates nothing, so even a dead store would pass without this rule. A watch counts,
-/// because its responses can be judged even if no request succeeded.
+/// history violates nothing, so even a dead store would pass without this rule. A *watch* is a
+/// stream of changes that etcd sent to a client. It can be judged even if no request succeeded.
 pub(crate) fn without_success(history: &History) -> Option<Verdict> {
     let shows_something =
         history.operations.iter().any(Operation::is_ok) || !history.watches.is_empty();
@@ -20,14 +21,16 @@ pub(crate) fn without_success(history: &History) -> Option<Verdict> {
     let failed = history.operations.len() - unanswered;
     let progress =
         format!("no operation succeeded ({failed} failed, {unanswered} without an answer)");
+    // No budget ran out. `Unsupported` also stands for a history that shows too little.
     Some(Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress }))
 }
 
-/// Evidence from the positions of some operations, in any order, and a sentence.
+/// Evidence from a sentence and the positions of some operations. These may come in any order and
+/// may repeat, although `Evidence` needs them ascending.
 ///
 /// It is not marked as *sufficient*, which would claim that these operations alone violate the
-/// level. Most of these violations are about something that no operation did, which only the whole
-/// history can show.
+/// level. Most callers report something that no operation did, such as a read of an element that
+/// nobody added. Only the whole history can show that.
 pub(crate) fn evidence(operations: impl IntoIterator<Item = u32>, reason: String) -> Evidence {
     let mut operations: Vec<u32> = operations.into_iter().collect();
     operations.sort_unstable();

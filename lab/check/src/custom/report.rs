@@ -1,5 +1,9 @@
 //! The result of checking a user's own model: the verdict, its explanation and the HTML page.
 //!
+//! The check searches for a *linearization*: an order of the operations that respects real time,
+//! and in which the model allows every reply. If there is none, the report has the *longest order*
+//! instead, which explains the replies up to the point where the search got stuck.
+//!
 //! Each *partition*, the operations of one object, has a verdict of its own. The *worst* partition
 //! decides the history: one violation suffices, even if the budget ran out on other partitions.
 //!
@@ -29,10 +33,11 @@ const LINES_MAX: usize = 24;
 pub(super) struct Partition {
     /// `None` if the history was not partitioned.
     pub(super) name: Option<String>,
-    /// The indexes of the object's operations, by invocation.
+    /// The indexes of the object's operations, sorted by invocation.
     pub(super) members: Vec<usize>,
+    /// An error means that the budget ran out before the search could decide.
     pub(super) linearizable: Result<bool, Exhausted>,
-    /// A linearization, or the longest order that was found.
+    /// A linearization, or else the longest order. It is empty if the budget ran out.
     pub(super) order: Vec<usize>,
 }
 
@@ -41,6 +46,7 @@ pub struct Report<'a, M: Model> {
     pub(super) checker: &'a Checker<'a, M>,
     pub(super) operations: &'a Operations<M>,
     pub(super) partitions: Vec<Partition>,
+    /// Only the first partition that fails gets a counter-example, because it takes many searches.
     pub(super) counter_example: Option<CounterExample<M::State>>,
 }
 
@@ -74,8 +80,10 @@ impl<M: Model> Report<'_, M> {
         if let Some(partition) = self.worst() {
             return partition.order.clone();
         }
-        // Merge the orders of the partitions without violating real time: each operation takes
-        // effect as early as its call and the order of its partition allow.
+        // Appending one partition's order to another's would violate real time. So each operation
+        // gets the moment at which it takes effect, and all are sorted by that. The moment is as
+        // early as the call and the order of the partition allow: if an order has calls at the
+        // times 10, 30 and 20, their moments are 10, 30 and 30.
         let mut moments: Vec<(Time, usize)> = Vec::new();
         for partition in &self.partitions {
             let mut moment = Time::MIN;
@@ -164,8 +172,10 @@ impl<M: Model> Report<'_, M> {
             let i = position as usize;
             let operation = &self.operations[i];
             let is_read = self.checker.model.reads_only(&operation.call, operation.reply());
+            // A bar names its process by the index in the page's list, not by the user's number.
+            let process_index = processes.partition_point(|process| *process < operation.process);
             bars.push(Bar {
-                process: processes.partition_point(|process| *process < operation.process) as u32,
+                process: process_index as u32,
                 key: partition_of[i],
                 kind: if is_read { BarKind::Read } else { BarKind::Other },
                 // The user leaves out the calls that certainly had no effect.
@@ -199,9 +209,11 @@ impl<M: Model> Report<'_, M> {
         states
     }
 
-    /// The verdict as the page's script expects the finding on a level. The page shows `headline`
-    /// in its first sentence, and `reason` as a note after the algorithm. "wing-gong-lowe" is the
-    /// name of the search, after its authors.
+    /// The verdict as JSON for the page's script. The script expects one *finding* for each
+    /// consistency level, and a user's model is checked only for linearizability.
+    ///
+    /// The page shows `headline` in its first sentence, and `reason` as a note after the algorithm.
+    /// "wing-gong-lowe" is the name of the search, after its authors.
     fn finding(&self, shown: &ShownOperations, cited: &[u32]) -> Json {
         let verdict = match self.linearizable() {
             Some(true) => "holds",
@@ -216,6 +228,8 @@ impl<M: Model> Report<'_, M> {
             "verdict": verdict,
             "headline": self.reason(),
             "reason": self.counter_example.as_ref().map(|example| self.scope(example)),
+            // The script refers to an operation by its place among the bars. The order is null
+            // unless all its operations are shown, because an order with gaps would look wrong.
             "operations": shown.places(cited),
             "order": shown.order(&order),
         })
@@ -261,8 +275,9 @@ impl<M: Model> Report<'_, M> {
         // This is the first partition that fails, so the counter-example exists and belongs to it.
         let Some(example) = &self.counter_example else { return place };
         let did = self.clause(example.accused);
-        // Without states, the budget ran out before the wrong reply was found. The operation at
-        // which the search stopped may be correct, so do not accuse it.
+        // `states` are the states that the object can have been in during the accused operation.
+        // There are none if the budget ran out before the wrong reply was found. `accused` is then
+        // only where the search stopped, and may be correct, so the sentence does not blame it.
         if example.states.is_empty() {
             return format!("{place}no order explains all replies; the search stopped where {did}");
         }

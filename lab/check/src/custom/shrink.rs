@@ -1,8 +1,13 @@
 //! Reduces a history that is not linearizable to a small counter-example, for any model.
 //!
-//! This is delta debugging (Zeller and Hildebrandt, 2002) with conditions of our own. Removing
+//! The *search* tries the orders of the operations that respect real time. An operation *meets* a
+//! state if some order tries it in that state, and its reply *fits* the state if the model allows
+//! it there. A search that fails has a *longest order*, which explains all replies before the one
+//! at which the search got stuck.
+//!
+//! Shrinking is delta debugging (Zeller and Hildebrandt, 2002) with conditions of our own. Removing
 //! operations at will is misleading: without its write, every read is impossible. So the *accused*
-//! operation is fixed first: the earliest reply that no order explains. A smaller history is
+//! operation is chosen first: the earliest reply that no order explains. A smaller history is
 //! accepted only if it *fails alike*:
 //! - the accused reply is still the first impossible one;
 //! - the accused operation meets only states that it also meets in the whole history;
@@ -13,12 +18,9 @@
 //! the write: without it, the read would meet the initial state, which it cannot meet in the whole
 //! history.
 //!
-//! The *search* tries the orders of the operations that respect real time. An operation *meets* a
-//! state if some order tries it in that state, and its reply *fits* the state if the model allows
-//! it there. A *probe* is a search that records the states that the accused operation meets.
-//!
-//! The beginning of a long history is replaced by the state that it leads to. Each *trial* of a
-//! smaller history is a search of its own; two limits bound its steps, and the work of all trials.
+//! A *probe* is a search that records the states that the accused operation meets. Each *trial* of
+//! a smaller history is a probe; two limits bound its steps, and the work of all trials. Before the
+//! trials, the beginning of the history is replaced by the state that it leads to.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -88,9 +90,11 @@ pub(super) fn shrink<M: Model>(
         return (unshrunk, first.longest);
     };
 
-    // Replace the beginning of the longest order by the state that it leads to. That beginning ends
-    // at the last state that allowed the accused reply, because the operations after it are those
-    // that made the reply stale. If no state allowed it, the whole order is replaced.
+    // Skip the beginning of the longest order, and start from the state that it leads to. Skipping
+    // stops at the last state that the accused reply fits, because the operations after that state
+    // made the reply stale. Of `write 5`, `write 1`, `write 2` and the accused `read 1`, the first
+    // two are skipped, and the start is the state 1. If the reply fits no state, the whole order is
+    // skipped.
     let last_fit = case.last_fit(&model.initial(), &longest);
     let skipped = &longest[..last_fit.unwrap_or(longest.len())];
     // `replay` yields at least its starting state, so the fallback goes unused.
@@ -103,6 +107,7 @@ pub(super) fn shrink<M: Model>(
         accused,
         states: &states,
         is_stale: last_fit.is_some(),
+        // A trial is too short to gain from more threads.
         budget: Budget { steps_max: TRIAL_STEPS_MAX.min(budget.steps_max), threads: 1, ..*budget },
         work: WorkLimit::new(WORK_MAX),
     };
@@ -111,11 +116,12 @@ pub(super) fn shrink<M: Model>(
     // If the skipped operations lead back to the initial state, no starting state need be shown.
     if after_skipped != model.initial() {
         // For a reader, an operation is easier to follow than a starting state. So try to put the
-        // last skipped change in place of that state. Often that change alone leads to it, as a
-        // write does.
+        // last skipped change, `write 1` in the example, in place of that state. This works if the
+        // change alone leads to the state, as a write does and an increment usually does not.
         let last_change = case.last_change(skipped, &after_skipped);
         let mut with_change: Vec<usize> =
             last_change.into_iter().chain(operations.iter().copied()).collect();
+        // The search needs its operations in order of invocation.
         sort::by_key(&mut with_change, |&i| all[i].invoked);
         if trials.fails_alike(&model.initial(), &with_change) {
             operations = trials.smallest(&model.initial(), with_change);
@@ -172,9 +178,10 @@ impl<M: Model> Case<'_, M> {
         if failure.accused == self.accused {
             return Some((failure, states));
         }
-        // A model may look ahead, and abandon a state from which a later reply cannot be reached.
-        // That stopped the first search before the impossible reply. So the probe recorded the
-        // states of an innocent operation, and must run again.
+        // The first search accused an innocent operation. That happens if the model *looks ahead*:
+        // it abandons a state from which a later reply cannot be reached, and so stops the search
+        // before that reply. A probe does not look ahead, so it has found the right operation. But
+        // it recorded the states of the innocent one, and must run again.
         self.accused = failure.accused;
         self.probe(&self.model.initial(), members, budget)
     }
@@ -199,6 +206,7 @@ impl<M: Model> Case<'_, M> {
         let Search::None { stuck, longest, .. } = search(&probe, &entries, budget) else {
             return None;
         };
+        // The search's numbers are indexes into `kept`.
         let longest = longest.into_iter().map(|i| kept[i as usize]).collect();
         let met = probe.met.into_inner().unwrap_or_else(PoisonError::into_inner);
         Some((Failure { accused: kept[stuck as usize], longest }, met))
@@ -216,8 +224,9 @@ impl<M: Model> Case<'_, M> {
         last_fit
     }
 
-    /// The last operation that changes the state, in an order from the initial state to `end`. It
-    /// is the last one that starts from a state other than `end`.
+    /// The last operation that changes the state, in an order that leads from the initial state to
+    /// `end`. All operations after it start from `end`, so it is the last that starts from another
+    /// state. Returns `None` if no operation changes the state.
     fn last_change(&self, order: &[usize], end: &M::State) -> Option<usize> {
         let states_before = replay(self.model, self.all, self.model.initial(), order);
         let mut last_change = None;
@@ -251,6 +260,8 @@ impl<M: Model> Trials<'_, M> {
             return false;
         }
         let Some((failure, met)) = self.case.probe(start, kept, &self.budget) else { return false };
+        // These are the three conditions from the top of the file. The first also keeps the accused
+        // operation itself from being removed.
         failure.accused == self.accused
             && met.is_subset(self.states)
             && (!self.is_stale || self.case.last_fit(start, &failure.longest).is_some())
@@ -278,7 +289,8 @@ impl<M: Model> Trials<'_, M> {
 }
 
 /// A model that starts in a given state and records the states in which the accused operation is
-/// tried. It does not look ahead, so the search stops exactly at the first impossible reply.
+/// tried. It deliberately does not forward the model's methods for looking ahead (`can_lead_to` and
+/// `resets_to`), so the search stops exactly at the first impossible reply.
 struct Probe<'a, M: Model> {
     model: &'a M,
     /// This never changes. It is locked because a model must be `Sync`, and a state need not be.

@@ -2,12 +2,15 @@
 //! writes.
 //!
 //! These levels ignore real time, so a sentence may claim only what sessions and reads show. A
-//! *session* is the operations of one process, in their order. An order that a checker inferred is
-//! no fact: in a contradiction, the opposite order follows too. So this module takes the *cited*
-//! operations, which the checker gave as its proof, and computes their *causal order* again. That
-//! order follows from the sessions, and from the *source* of each read, which is the write that it
-//! saw. The module then tries a few patterns of its own on every pair of operations, the easiest to
-//! understand first.
+//! *session* is the operations of one process, in their order. A sentence must not state an order
+//! that a checker merely inferred. If p reads 1 and then 2, and q reads 2 and then 1, a checker can
+//! infer both orders of the two writes, and neither value may be called the newer one.
+//!
+//! So this module takes the *cited* operations, which the checker gave as its proof, and computes
+//! their *causal order* again. That order follows from the sessions, and from the *source* of each
+//! read, which is the write that it saw. The module then tries a few *patterns* of its own on every
+//! pair of operations, the easiest to understand first. A pattern gets an operation that saw a
+//! value and another operation on the same key, and returns a sentence if the two fit it.
 
 use super::{register, words};
 use crate::history::{History, Operation, Value};
@@ -21,7 +24,7 @@ struct Cited<'a> {
     history: &'a History,
     /// The positions of the operations in the history.
     positions: &'a [u32],
-    /// For each operation, a bit for every operation that causally precedes it.
+    /// Bit `earlier` of `causes[later]` is set if `earlier` causally precedes `later`.
     causes: Vec<u64>,
 }
 
@@ -92,6 +95,8 @@ impl<'a> Cited<'a> {
         words::the(self.history, self.operation(i))
     }
 
+    /// The result of a read, or the value that a successful compare-and-set expected. Both count as
+    /// a `read` in the methods below.
     fn value_seen(&self, i: usize) -> Option<Value> {
         register::value_seen(self.operation(i))
     }
@@ -110,7 +115,8 @@ impl<'a> Cited<'a> {
         pairs
     }
 
-    /// Whether one process called both operations, in this order.
+    /// Whether one process called both operations, in this order. A history is sorted by
+    /// invocation, so the positions tell the order.
     fn in_session_order(&self, earlier: usize, later: usize) -> bool {
         self.positions[earlier] < self.positions[later]
             && self.operation(earlier).process == self.operation(later).process
@@ -152,7 +158,9 @@ impl<'a> Cited<'a> {
         }
         match self.source(read) {
             Some(source) => self.precedes(source, write),
-            // Every write comes after the initial value, unless that value is written again.
+            // Without a known source, only a read of the initial value can be judged: every write
+            // comes after that value. But if the value was also written, the read may have seen
+            // that write instead.
             None => seen == Some(self.history.initial) && self.writers(read).next().is_none(),
         }
     }
@@ -169,7 +177,8 @@ impl<'a> Cited<'a> {
         Some(format!("{} after its own {without_owner}", self.clause(read)))
     }
 
-    /// "process 4 read x=1 after it had read the newer x=2".
+    /// "process 4 read x=1 after it had read the newer x=2". The value of `earlier` is the newer
+    /// one if its source replaces the value that `read` saw.
     fn reads_older_value(&self, read: usize, earlier: usize) -> Option<String> {
         // `value_read` accepts only a plain read, as the words "had read" require. After a
         // compare-and-set, `misses_own_write` describes the violation.
@@ -207,7 +216,8 @@ impl<'a> Cited<'a> {
         Some(format!("{} again after {other}", self.clause(read)))
     }
 
-    /// A read of a value that a write in its causal past had replaced.
+    /// A read of a value that a write in its causal past had replaced: "process 4 read x=0 although
+    /// process 2's write of x=1 must come before that".
     fn misses_cause(&self, read: usize, write: usize) -> Option<String> {
         if !self.precedes(write, read) || !self.replaces(write, read) {
             return None;
@@ -233,7 +243,8 @@ impl<'a> Cited<'a> {
         Some(register::both_replaced(self.history, both, value))
     }
 
-    /// A read of a write that causally follows the read itself.
+    /// A read of a write that causally follows the read itself, as when a process reads x=1 and
+    /// only then writes it.
     fn reads_own_effect(&self, read: usize, write: usize) -> Option<String> {
         if self.source(read) != Some(write) || !self.precedes(read, write) {
             return None;

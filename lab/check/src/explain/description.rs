@@ -1,5 +1,7 @@
 //! The result of matching a violation of linearizability against the known patterns of a model.
-//! `register` and `set` produce it, and `sentence` turns it into evidence.
+//! A *pattern* is a common way to be wrong that has a sentence of its own, such as a stale read.
+//!
+//! The modules `register` and `set` produce a description, and `sentence` turns it into evidence.
 
 use crate::verdict::Edge;
 
@@ -9,12 +11,15 @@ pub(super) struct Description {
     pub(super) sentence: String,
     /// The positions in the history of the operations that prove it, ascending and distinct.
     pub(super) operations: Vec<u32>,
-    /// The steps of the contradiction. Empty if the sentence says it all.
+    /// The steps of the contradiction, each of which puts one operation before another. For a stale
+    /// read, real time puts the newer write first, but the reply puts the read first. There are no
+    /// steps if the sentence is the whole proof, as for a value that was never written.
     pub(super) cycle: Vec<Edge>,
 }
 
 impl Description {
-    /// The operations may come in any order, and may repeat.
+    /// The operations may come in any order, and may repeat. A pattern lists them by their roles,
+    /// and one operation can have two roles.
     pub(super) fn new(
         sentence: String,
         operations: impl IntoIterator<Item = u32>,

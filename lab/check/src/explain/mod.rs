@@ -4,7 +4,8 @@
 //!
 //! An explanation has a *headline*, which is one sentence; the *cited* operations, which prove the
 //! violation; and the *steps* of the contradiction, each of which puts one operation before
-//! another. This file lays them out as text. The other modules supply the parts:
+//! another. A checker supplies them as *evidence*, which names each operation by its *position* in
+//! the history. This file lays them out as text. The other modules supply the parts:
 //!
 //! - [`shrink`] finds the operations for causal levels and sequential consistency, and [`piece`]
 //!   for linearizability where only a search could decide it.
@@ -60,8 +61,9 @@ pub fn explain(history: &History, finding: &Finding) -> String {
         Verdict::Unknown(exhausted) => {
             format!("{title}: unknown ({}): {}.\n", exhausted.limit.name(), exhausted.progress)
         }
-        // A search reports only where it got stuck. `narrowed` then looks for a few operations that
-        // show the violation by themselves.
+        // A search for a linearization reports only where it got stuck. `narrowed` then looks for a
+        // few operations that show the violation by themselves. It returns `None` if the checker's
+        // evidence needs no improvement, or cannot be improved.
         Verdict::Violated(evidence) => {
             let narrowed = piece::narrowed(history, finding.level, evidence);
             violated(history, finding.level, narrowed.as_ref().unwrap_or(evidence))
@@ -89,9 +91,9 @@ pub fn in_brief(history: &History, report: &Report) -> String {
     if is_transactional(history.model) {
         return transactions::brief(history, report);
     }
-    // Findings run from strong to weak, so this names the strongest level that is violated.
-    // `title_in` differs from `title` only for transactions, so the rest of this function does not
-    // need it.
+    // Findings run from strong to weak, so this names the strongest level that is violated. Some
+    // levels have another name for transactions, which `title_in` knows. Transactions were handled
+    // above, so `title` suffices from here on.
     for finding in &report.findings {
         if let Verdict::Violated(evidence) = &finding.verdict {
             let narrowed = piece::narrowed(history, finding.level, evidence);
@@ -109,18 +111,20 @@ pub fn in_brief(history: &History, report: &Report) -> String {
         Some(Finding { level, verdict: Verdict::Unknown(exhausted), .. }) => {
             format!("whether it is {} is unknown: {}", level.title(), exhausted.progress)
         }
-        // A first finding would be unknown here, so the report has no findings at all.
+        // Every finding is unknown by now, so only a report without findings gets here.
         _ => "nothing was judged".to_string(),
     }
 }
 
 /// The steps of a contradiction, in the order in which to show them.
 ///
-/// A step that is inferred from a read ("but p read 1, as if ...") is easier to follow after the
-/// facts that it contradicts. A cycle can start anywhere, so such a first step is moved to the end.
-/// This is a simple rule of presentation that moves only one step: if the second step is inferred
-/// too, the list still begins with an inferred step. If all steps are inferred, no fact could come
-/// first, and the order stays.
+/// Some steps are facts ("the write of 2 had completed before the read was called"). Others are
+/// *inferred* from a reply ("but p read 1, as if the write of 2 came after that"), and are easier
+/// to follow after the facts that they contradict. The steps form a cycle, which can start
+/// anywhere, so an inferred first step is moved to the end.
+///
+/// Only one step is moved, even if the second is inferred too. If all steps are inferred, no fact
+/// could come first, and the order stays.
 pub(crate) fn in_reading_order(evidence: &Evidence) -> Vec<Edge> {
     let mut steps = evidence.cycle.clone();
     let is_inferred = |edge: &Edge| matches!(edge.why, Why::Overwrites | Why::WriteOrder);
@@ -147,6 +151,8 @@ fn violated(history: &History, level: Level, evidence: &Evidence) -> String {
 
 fn write_operations(out: &mut String, history: &History, evidence: &Evidence) {
     let count = evidence.operations.len();
+    // Evidence is not `sufficient` if the violation may depend on operations that are not cited.
+    // For example, only the whole history shows that no write came after two differing reads.
     let scope =
         if evidence.sufficient { "these alone show it" } else { "seen in the whole history" };
     _ = writeln!(out, "  Operations ({count} of {}; {scope}):", history.operations.len());
@@ -175,6 +181,7 @@ fn write_steps(out: &mut String, history: &History, evidence: &Evidence) {
 /// An operation with its times and its place in the input, such as
 /// `process 1 read 1   [40, 50] (id 2, line 3)`.
 fn operation_line(history: &History, operation: &Operation) -> String {
+    // An operation of unknown outcome, such as one that timed out, never completes.
     let completed = match operation.completed {
         NEVER => "?".to_string(),
         time => time.to_string(),
@@ -192,8 +199,10 @@ fn operation_line(history: &History, operation: &Operation) -> String {
     )
 }
 
-/// One step of a contradiction in words. For single operations, it is empty if the edge has a
-/// position outside the history. No checker produces such an edge, but a caller can build one.
+/// One step of a contradiction in words: why `edge.before` must come before `edge.after`.
+///
+/// Unless the history has transactions, the result is empty if the edge has a position outside the
+/// history. No checker produces such an edge, but a caller can build one.
 ///
 /// ```
 /// use synod_check::{explain, generate::Script, verdict::{Edge, Why}};
@@ -220,8 +229,10 @@ pub fn step(history: &History, edge: &Edge) -> String {
             Call::Read | Call::Cas { .. } => {
                 format!("{} from {first}", words::clause(history, edge.after))
             }
+            // "... from the write" fits only a call that read a value, so the others just "saw" it.
             _ => format!("{second} saw {first}"),
         },
+        // The first operation read a value that the second replaced, so it must have come earlier.
         Why::Overwrites => {
             format!("but {}, as if {second} came after that", words::clause(history, edge.before))
         }

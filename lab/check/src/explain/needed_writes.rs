@@ -4,7 +4,8 @@
 //! A part of a history proves a violation only if every linearization of the whole would also be
 //! one of the part. Without its write, a correct read would look wrong. So:
 //! - a read, or a compare-and-set that may have succeeded, needs each write that it can have seen;
-//! - a failed comparison needs all writes of its key, since any of them may have made it fail.
+//! - a *failed comparison*, which is a compare-and-set that found another value than it expected,
+//!   needs all writes of its key. Its reply does not say which value it found.
 //!
 //! A read cannot have seen a write that was certainly overwritten before the read was called. If
 //! `write 1`, `write 2`, `write 1` and `read 1` follow one another, it needs only the last write.
@@ -15,8 +16,8 @@ use crate::history::{Call, History, Key, Operation, Outcome, Reply, Time, Value}
 
 type Map<K, V> = HashMap<K, V, foldhash::fast::FixedState>;
 
-/// The `wanted` operations and all writes among the `present` ones that they need, ascending. All
-/// are positions in the history.
+/// The `wanted` operations and all writes that they need, ascending. Writes are taken only from
+/// `present`, the operations that shrinking has not removed yet. All are positions in the history.
 pub(super) fn with_needed_writes(history: &History, present: &[u32], wanted: Vec<u32>) -> Vec<u32> {
     let writes = Writes::among(history, present);
     let mut kept: HashSet<u32, foldhash::fast::FixedState> = wanted.iter().copied().collect();
@@ -48,7 +49,8 @@ struct Writes<'a> {
     history: &'a History,
     by_key: Map<Key, Vec<u32>>,
     by_value: Map<(Key, Value), Vec<u32>>,
-    /// For each key, one entry for each acknowledged write, ascending.
+    /// For each key, one entry for each acknowledged write, sorted by completion. They answer by
+    /// binary search which writes had been overwritten when a read was called.
     barriers: Map<Key, Vec<Barrier>>,
 }
 
@@ -82,6 +84,9 @@ impl<'a> Writes<'a> {
                 writes.barriers.entry(write.key).or_default().push(barrier);
             }
         }
+        // So far each barrier has only the invocation of its own write. But a write that completed
+        // earlier may have been called later, and then overwrites more: writes from 20 to 30 and
+        // from 10 to 50 both get the `latest_call` 20.
         for barriers in writes.barriers.values_mut() {
             barriers.sort_unstable();
             let mut latest_call = Time::MIN;
@@ -107,14 +112,17 @@ impl<'a> Writes<'a> {
         // The operation cannot have seen a write that was called after it had completed.
         let called_in_time =
             writers.iter().copied().filter(|&write| at(write).invoked <= operation.completed);
+        // Nor can it have seen a write that had been overwritten. A write of unknown outcome never
+        // completes and may take effect at any time, so it passes every cutoff.
         let cutoff = self.overwritten_before(operation);
         let readable: Vec<u32> =
             called_in_time.clone().filter(|&write| at(write).completed >= cutoff).collect();
         if !readable.is_empty() {
             return readable;
         }
-        // Every write of the value was overwritten, so the read is stale. Keep the last of these
-        // writes, or the explanation would say that the value was never written.
+        // Every write of the value that was called in time had been overwritten, so the read is
+        // stale. Keep the last of these writes, or the explanation would say that the value was
+        // never written. There is none if all writes of the value were called too late.
         let last = called_in_time.max_by_key(|&write| at(write).completed);
         last.into_iter().collect()
     }

@@ -8,7 +8,12 @@
 //! histories, so it is done only when a violation is explained.
 //!
 //! A piece proves that the whole history violates only if no removal can create a violation. For
-//! registers, `needed_writes` says which writes must stay; for other models, `units` does.
+//! example, a correct read would look wrong without its write. For registers, `needed_writes` says
+//! which writes must stay. For other models, `units` groups the operations into *units* that are
+//! safe to remove, such as all operations on one element of a queue.
+//!
+//! A *pattern* is a common violation for which `sentence` has ready words, such as a stale read.
+//! An operation is named by its *position*, which is its index in the history.
 
 use crate::budget::Budget;
 use crate::history::{Call, History, ModelKind, NEVER, Operation, Outcome, Time};
@@ -49,8 +54,9 @@ pub fn narrowed(history: &History, level: Level, evidence: &Evidence) -> Option<
         Some(key) => positions_where(history, |operation| operation.key == key),
         None => (0..history.operations.len() as u32).collect(),
     };
-    // The usual violation is a stale read, which can be described without any trial. This is only a
-    // shortcut: the same patterns are tried on the piece below, for sets too.
+    // The usual violation is a stale read, which can be described without any trial. `describe`
+    // takes the operations that it may accuse, here all of them, and then the key's operations.
+    // This is only a shortcut: the patterns of every model are tried on the piece below.
     if history.model == ModelKind::Register
         && part.len() <= PAIRS_MAX
         && let Some(described) = sentence::describe(history, &part, &part)
@@ -61,25 +67,28 @@ pub fn narrowed(history: &History, level: Level, evidence: &Evidence) -> Option<
     let budget = Budget { steps_max: STEPS_MAX, ..Budget::default() };
     let mut violates =
         |history: &History| linearizable::check(history, &budget).0.decided() == Some(false);
-    let whole = history.restricted(&part);
+    let part_history = history.restricted(&part);
     // `smallest` handles only registers, and returns `None` for the other models.
-    let piece = smallest(&whole, last_completion(history, evidence), &mut violates)
-        .or_else(|| smallest_of_units(&whole, &mut violates))?;
+    let piece = smallest(&part_history, last_completion(history, evidence), &mut violates)
+        .or_else(|| smallest_of_units(&part_history, &mut violates))?;
     let operations = translate(&piece, &part);
     if let Some(described) = sentence::describe(history, &operations, &part) {
         return Some(described);
     }
 
-    // No known pattern fits. But the piece may be simple enough for an algorithm that gives a
-    // reason. For a register that reason is not used. It would be a claim about the writes in the
-    // piece, and the whole history may have further writes that make the claim false. Without a
-    // reason, the first impossible reply is accused. A reason is also used only if its evidence is
-    // sufficient, because the result claims that its operations show the violation by themselves.
+    // No pattern fits. But the piece may be simple enough for a checker that needs no search, and
+    // such a checker gives a reason.
     let alone = history.restricted(&operations);
+    // A register's reason would be a claim about the writes in the piece, and the whole history may
+    // have further writes that make the claim false.
+    let is_reason_reliable = history.model != ModelKind::Register;
     let (operations, reason) = match linearizable::check(&alone, &budget).0 {
-        Verdict::Violated(found) if found.sufficient && history.model != ModelKind::Register => {
+        // The result claims to be `sufficient`: its operations show the violation by themselves. So
+        // the checker's operations can replace the piece only if they are sufficient too.
+        Verdict::Violated(found) if found.sufficient && is_reason_reliable => {
             (translate(&found.operations, &operations), found.reason)
         }
+        // Otherwise cite the whole piece, and accuse its first impossible reply.
         _ => {
             let accused = operations[first_impossible(&alone, &mut violates)? as usize];
             (operations, sentence::first_impossible(history, accused))
@@ -114,7 +123,8 @@ fn first_impossible(history: &History, violates: &mut dyn FnMut(&History) -> boo
     let mut replies = positions_where(history, Operation::is_ok);
     sort::by_key(&mut replies, |&i| history.operations[i as usize].completed);
     // A further reply never repairs a violation, so a binary search finds how many are possible.
-    // All of them together are known to violate, and need no trial.
+    // If the first two are possible and the first three are not, `possible` is 2, the index of the
+    // third. `counts` omits the count of all replies, which are known to violate.
     let counts: Vec<usize> = (1..replies.len()).collect();
     let possible =
         counts.partition_point(|&count| !violates(&as_of_reply(history, &replies, count)));
@@ -150,8 +160,9 @@ fn smallest_of_units(
     }
     let mut work = WorkLimit::new(WORK_MAX);
     let mut trial = |ops: &[u32]| work.admit(ops.len()) && violates(&history.restricted(ops));
-    // Group again after each round: an element becomes a unit when the reads that returned it have
-    // been removed.
+    // `shrink` returns whether it removed a unit. The units are computed again for each round,
+    // because an element can be removed only after the reads that returned it. `Units::of` returns
+    // `None` for a model without units, such as a mutex, which therefore gets no piece.
     while Units::of(history, &kept)?.shrink(&mut kept, &mut trial) {}
     Some(kept)
 }
@@ -188,8 +199,9 @@ pub fn smallest(
     let mut trial = |ops: &[u32]| work.admit(ops.len()) && violates(&history.restricted(ops));
 
     let all: Vec<u32> = (0..history.operations.len() as u32).collect();
-    // Start from the answered operations. Writes of unknown outcome are added only where those need
-    // them. This start is only a guess, so if it does not violate, start from all operations.
+    // Start from the answered operations until `end`, and the writes that they need. That leaves
+    // out at once the writes of unknown outcome that nobody can have seen. This start is only a
+    // guess, so if it does not violate, start from all operations.
     let early = positions_where(history, |operation| operation.is_ok() && operation.invoked <= end);
     let mut kept = with_needed_writes(history, &all, early);
     if !trial(&kept) {
@@ -244,7 +256,8 @@ fn violating_prefix(
         // A read that is still in flight at `end` may have seen a write that is cut off. The read
         // would then look wrong, and the prefix would prove nothing.
         let has_open_read = prefix.iter().any(|&i| at(i).completed > end && saw_value(i));
-        if prefix.len() < kept.len() && !has_open_read && trial(&prefix) {
+        let removes_something = prefix.len() < kept.len();
+        if removes_something && !has_open_read && trial(&prefix) {
             return Some(prefix);
         }
     }

@@ -13,7 +13,8 @@ use std::ops::Range;
 const TRIAL_OVERHEAD: usize = 8;
 
 /// A limit on the operations that all trials together may look at. Once it is reached, every trial
-/// is refused: the result is then larger than necessary, but still fails.
+/// is refused, and the caller keeps the chunk. The counter-example may then be larger than
+/// necessary, but it still fails the check.
 pub(crate) struct WorkLimit {
     used: usize,
     limit: usize,
@@ -33,7 +34,11 @@ impl WorkLimit {
 
 /// Tries to remove chunks of halving size, from halves down to single items.
 ///
-/// `try_remove` either shortens the list and returns true, or leaves it as it is and returns false.
+/// `try_remove` gets the list and the indexes of a chunk. It either shortens the list and returns
+/// true, or leaves it as it is and returns false. It edits the list itself, because what goes with
+/// a chunk depends on the caller: a removed write may take its reads with it.
+///
+/// This makes one pass. A caller that wants a minimal list repeats it until nothing changes.
 pub(crate) fn remove_chunks<T>(
     list: &mut Vec<T>,
     mut try_remove: impl FnMut(&mut Vec<T>, Range<usize>) -> bool,
@@ -42,8 +47,8 @@ pub(crate) fn remove_chunks<T>(
     sweep(list, 1, &mut try_remove);
 }
 
-/// Works like [`remove_chunks`], but retries single items until none can be removed. The removal of
-/// one item may free another that was needed before.
+/// Works like [`remove_chunks`], but retries single items until none can be removed. An item that
+/// had to stay in one sweep may become removable once a later item is gone.
 pub(super) fn minimize<T>(
     list: &mut Vec<T>,
     mut try_remove: impl FnMut(&mut Vec<T>, Range<usize>) -> bool,
@@ -57,6 +62,8 @@ pub(crate) fn without<T: Copy>(list: &[T], chunk: Range<usize>) -> Vec<T> {
     [&list[..chunk.start], &list[chunk.end..]].concat()
 }
 
+/// Sweeps with each halving size above 1. Single items are left to the callers, which differ in how
+/// often they try those.
 fn sweep_large_chunks<T>(
     list: &mut Vec<T>,
     try_remove: &mut impl FnMut(&mut Vec<T>, Range<usize>) -> bool,
@@ -79,7 +86,7 @@ fn sweep<T>(
     while start < list.len() {
         let end = (start + size).min(list.len());
         if try_remove(list, start..end) {
-            // The following items have moved up to `start`.
+            // `start` stays, because the following items have moved up to it.
             has_removed = true;
         } else {
             start = end;

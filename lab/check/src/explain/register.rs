@@ -9,7 +9,8 @@
 //! 3. A value that only other reads show to be old: as before, but `write 2` timed out, and a
 //!    `read 2` completed before `read 1` was called. If real time does not order the two writes,
 //!    either value may be the old one, and the side with fewer reads is accused.
-//! 4. Three ways in which a compare-and-set can be impossible.
+//! 4. An impossible compare-and-set: two of them replaced the same write, or one took effect
+//!    although its expected value was not there, or one was refused although that value was there.
 //!
 //! An *observation* is a read or a successful compare-and-set, and its *sources* are the writes
 //! that it can have seen. A *rival* is another value of the register, which may have replaced the
@@ -32,6 +33,7 @@ const RIVALS_MAX: usize = 8;
 /// The operations of one register.
 struct Register<'a> {
     history: &'a History,
+    /// Their positions, ascending. A history is sorted by invocation, so they are too.
     part: &'a [u32],
 }
 
@@ -46,8 +48,8 @@ struct Observation {
     source: Option<u32>,
     /// How many sources there are. The initial value counts as one.
     source_count: usize,
-    /// If there is only one source: the first other operation to complete that saw it. The source
-    /// had taken effect by then, even if it timed out.
+    /// Of the other operations that saw the value, the first to complete. The source had taken
+    /// effect by then, even if it timed out. `None` unless there is exactly one source.
     first_seen: Option<u32>,
 }
 
@@ -60,7 +62,16 @@ struct Rival {
     shown_by: Vec<u32>,
 }
 
-/// The two operations, often the same, that prove that a rival had replaced an observed value.
+/// The two operations that prove that a rival had replaced an observed value. Often one operation
+/// is both witnesses. This stale `read 1` needs two:
+///
+/// ```text
+/// write 1   from 0 to 10
+/// write 2   from 0, timed out
+/// read 2    from 5 to 15    presence: it precedes `read 1`, but overlaps `write 1`
+/// read 1    from 20 to 30
+/// read 2    from 25 to 35   order: it follows `write 1`, but overlaps `read 1`
+/// ```
 struct Witnesses {
     /// Proves that the rival was there in time: it shows the rival's value, and completed before
     /// the observation was called.
@@ -70,9 +81,9 @@ struct Witnesses {
     of_order: u32,
 }
 
-/// How doubtful an accusation is. The fields are compared in this order, and the least is chosen.
-/// So the explanation that declares the fewest replies wrong wins, and then the one with the
-/// shorter proof.
+/// How doubtful it is to accuse an observation of being stale. The least doubtful one is accused.
+/// The derived order compares the fields from top to bottom, so the accusation that declares the
+/// fewest replies wrong wins, and then the one with a single witness, whose proof is shorter.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Doubt {
     /// How many replies the accusation declares wrong; 0 if the order of the writes is certain.
@@ -94,11 +105,13 @@ pub(super) fn describe(history: &History, suspects: &[u32], part: &[u32]) -> Opt
         .or_else(|| suspects.iter().find_map(|&suspect| register.wrongly_refused(suspect)))
 }
 
-/// Works like [`describe`], but looks only for stale reads (patterns 2 and 3).
+/// Works like [`describe`], but looks only for stale reads (patterns 2 and 3). It is for models in
+/// which a value without an equal write need not be wrong.
 pub(super) fn stale_read(history: &History, suspects: &[u32], part: &[u32]) -> Option<Description> {
     let register = Register { history, part };
     let mut observations = register.observations(suspects);
-    // A value without a source is not stale. `is_newer` would mistake it for the initial value.
+    // A value without a source is not stale. Its `source` is `None`, like that of the initial
+    // value, so every write would seem to have replaced it.
     observations.retain(|observation| observation.source_count > 0);
     register.stale(&observations, suspects)
 }
@@ -240,15 +253,16 @@ impl Register<'_> {
         if self.precedes(source, newer) {
             return Some(smallvec![edge(source, newer, Why::RealTime)]);
         }
-        // A compare-and-set comes after the only write of the value that it expected. The
-        // observation itself is excluded, because it cannot have replaced the value before it saw
-        // it.
+        // Real time does not order the two. But a compare-and-set that took effect comes after the
+        // only write of the value that it expected. If `old` is itself that compare-and-set, this
+        // proves nothing: its own write cannot have made its read stale.
         let expects_old_value =
             matches!(self.at(newer).call, Call::Cas { expected, .. } if expected == old.value);
         if expects_old_value && old.source_count == 1 && newer != old.by {
             return Some(smallvec![edge(source, newer, Why::ReadsFrom)]);
         }
-        // The source had not completed, but another operation had seen it already.
+        // The last possibility: the source had not completed when `newer` was called, but another
+        // operation had seen it by then.
         let observer = old.first_seen?;
         if !self.precedes(observer, newer) {
             return None;
@@ -328,6 +342,8 @@ impl Register<'_> {
             .filter(|&i| self.writes_other_than(i, old.value) && self.is_newer(old, i))
             .min_by_key(|&i| self.at(i).completed)?;
         let sentence = self.replaced_by(old, self.at(newer).value_written()?);
+        // The steps: the newer write comes after the source, and had completed before `old` was
+        // called. But the reply of `old` puts it before that write.
         let mut cycle = self.proof_of_newer(old, newer)?;
         cycle.extend([edge(newer, old.by, Why::RealTime), edge(old.by, newer, Why::Overwrites)]);
         Some(citing_steps(sentence, cycle.into_vec()))
@@ -417,8 +433,9 @@ impl Register<'_> {
         if let Some(both) = self.shown_before(old, rival).find(|&i| self.is_newer(old, i)) {
             return Some(Witnesses { of_presence: both, of_order: both });
         }
-        // Two witnesses prove something only if they saw the same write. So the rival must have one
-        // writer, and must not be the initial value.
+        // Two witnesses prove something only if they saw the same write. Otherwise one may have
+        // seen a write before the source, and the other a write after `old`. So the rival must have
+        // one writer, and must not be the initial value.
         let [only_writer] = rival.writers[..] else { return None };
         if rival.value == self.history.initial {
             return None;
@@ -456,7 +473,8 @@ impl Register<'_> {
     }
 
     /// A value whose only source is a compare-and-set that cannot have succeeded in time, because
-    /// the value that it expected had not been written.
+    /// the value that it expected had not been written. For example, a compare-and-set from 1 to 2
+    /// times out, and a read returns 2 before any write of 1 is called.
     fn impossible_source(&self, observation: &Observation) -> Option<Description> {
         // With another source, the value would be explained even if this one is impossible.
         if observation.source_count != 1 {

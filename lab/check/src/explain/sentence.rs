@@ -3,8 +3,8 @@
 //!
 //! An algorithm that finds a contradiction knows a few operations that take part in it, but not
 //! which of them is wrong. [`describe`] decides that with all operations of the key, so that the
-//! sentence is true of the whole history. Where no pattern fits, the sentence lists the operations
-//! and accuses none.
+//! sentence is true of the whole history. It knows a few *patterns*: common ways to be wrong, such
+//! as a stale read. The other functions supply more general sentences for when no pattern fits.
 
 use super::description::Description;
 use super::{register, set, words};
@@ -16,10 +16,12 @@ use crate::verdict::Evidence;
 pub(crate) fn describe(history: &History, suspects: &[u32], part: &[u32]) -> Option<Evidence> {
     let description = match history.model {
         ModelKind::Register => register::describe(history, suspects, part)?,
-        // An append produces a value that no write contains, so the key is no register then.
-        // Without appends, only stale reads are looked for. The other patterns rely on a value not
-        // having been written, but this model compares values as text: a write of 1 explains a read
-        // of "1", and a write of nil explains a read of "".
+        // A key of a key-value store is a register only if nothing is appended to it, because an
+        // append produces a value that no write contains.
+        //
+        // Even then, only the patterns for stale reads apply. The others conclude from the lack of
+        // an equal write that a value was never written. But this model compares values as text: a
+        // write of 1 explains a read of "1", and a write of nil explains a read of "".
         ModelKind::KeyValue if !has_append(history, part) => {
             register::stale_read(history, suspects, part)?
         }
@@ -28,6 +30,8 @@ pub(crate) fn describe(history: &History, suspects: &[u32], part: &[u32]) -> Opt
         _ => return None,
     };
     let Description { sentence, operations, cycle } = description;
+    // All cited operations are from `part`, so any of them gives the key. A pattern cites all
+    // operations of its proof, so they are `sufficient`: they show the violation by themselves.
     let key = operations.first().map(|&i| history.operations[i as usize].key);
     Some(Evidence { operations, cycle, reason: sentence, key, sufficient: true })
 }
@@ -46,8 +50,9 @@ pub(crate) fn first_impossible(history: &History, operation: u32) -> String {
     format!("{}, which no order of the operations allows", words::clause(history, operation))
 }
 
-/// The sentence for two operations whose results contradict real time. By their results `earlier`
-/// must precede `later`, but it was called after `later` had completed.
+/// The sentence for two operations whose results contradict real time. `earlier` and `later` are
+/// named for the order that their results demand. Real time has the opposite order: `earlier` was
+/// called after `later` had completed.
 pub(crate) fn of_order(history: &History, earlier: u32, later: u32) -> String {
     let called_last = &history.operations[earlier as usize];
     let completed_first = &history.operations[later as usize];
@@ -73,7 +78,8 @@ pub(crate) fn of_order(history: &History, earlier: u32, later: u32) -> String {
     }
 }
 
-/// The value that a read returned. A versioned register replies with `[version value]`.
+/// The value that a read returned. A versioned register replies with `[version value]`, which
+/// `Operation::value_read` does not understand.
 fn value_read(history: &History, read: &Operation) -> Option<Value> {
     match read.reply() {
         Some(Reply::Values(pair)) if history.model == ModelKind::Versioned => pair.get(1).copied(),

@@ -6,7 +6,9 @@
 //! and removals, and only then with other reads. The patterns are our own; each takes at most one
 //! scan of the set's operations for a read, or for a pair of reads.
 //!
-//! Operations are named by their positions in the history.
+//! Operations are named by their positions in the history. An operation is *acknowledged* if it got
+//! a reply. Otherwise it *failed*, and had no effect, or its outcome is unknown, and it may take
+//! effect at any time after its call.
 
 use hashbrown::{HashMap, HashSet};
 
@@ -24,15 +26,17 @@ const READS_MAX: usize = 16;
 struct Element {
     /// The first addition to be called. The element cannot be present before.
     first_add: Option<u32>,
-    /// The last addition to complete. After a removal that follows it, the element cannot come
-    /// back. An addition of unknown outcome never completes, so no removal follows it.
+    /// The last addition to complete. A removal that follows it follows all additions, so the
+    /// element cannot come back after that removal. An addition of unknown outcome never completes:
+    /// it counts as the last, and no removal follows it.
     last_add: Option<u32>,
-    /// The first addition that failed.
+    /// The first addition that failed. It is cited if a read has the element and nothing else added
+    /// it.
     failed_add: Option<u32>,
     /// The first removal to be called. The element cannot disappear before.
     first_remove: Option<u32>,
-    /// The last removal to be called, of those that were acknowledged. Of those, it is the most
-    /// likely to follow every addition.
+    /// The last acknowledged removal to be called. Only a removal that follows every addition can
+    /// prove a read wrong, and if any acknowledged removal does, this one does.
     acknowledged_remove: Option<u32>,
 }
 
@@ -81,7 +85,8 @@ pub(super) fn describe(history: &History, suspects: &[u32], part: &[u32]) -> Opt
 }
 
 /// The steps for a read that does not reflect an operation which had completed before it. Real time
-/// puts the operation first, but the reply puts the read first.
+/// puts the operation first, but the reply puts the read first. `Overwrites` is the kind of step
+/// for "the first operation read a state that the second changed".
 fn missed(operation: u32, read: u32) -> Vec<Edge> {
     vec![
         Edge { before: operation, after: read, why: Why::RealTime },
@@ -171,14 +176,19 @@ impl<'a> Set<'a> {
         format!("{did} without {}", words::value(self.history, value))
     }
 
-    /// Whether a read lacks an element, and no removal was called in time to explain that.
+    /// Whether a read *lacks* an element: the reply does not have it, and no removal can explain
+    /// that. The patterns use the word only in this sense.
     fn lacks(&self, read: &Read<'_>, value: Value) -> bool {
-        !read.distinct.contains(&value)
-            && self.element(value).first_remove.is_none_or(|remove| self.precedes(read.by, remove))
+        if read.distinct.contains(&value) {
+            return false;
+        }
+        // Any removal that was called before the read completed may be why the element is absent.
+        self.element(value).first_remove.is_none_or(|remove| self.precedes(read.by, remove))
     }
 
     /// Of the acknowledged additions whose element a read [lacks](Self::lacks), the first to
-    /// complete, with that element.
+    /// complete, with that element. An addition of unknown outcome may never have happened, so the
+    /// absence of its element proves nothing.
     fn first_lacking(&self, read: &Read<'_>) -> Option<(u32, Value)> {
         let lacking = self.part.iter().filter_map(|&i| match self.at(i).call {
             Call::Add(value) if self.at(i).is_ok() && self.lacks(read, value) => Some((i, value)),
@@ -190,6 +200,7 @@ impl<'a> Set<'a> {
     /// An element that `one` has and `other` [lacks](Self::lacks), with its first addition.
     fn only_in(&self, one: &Read<'_>, other: &Read<'_>) -> Option<(Value, u32)> {
         let value = one.members.iter().copied().find(|&value| self.lacks(other, value))?;
+        // The addition exists, or `not_added` would have accused `one` already.
         Some((value, self.element(value).first_add?))
     }
 }
@@ -201,6 +212,7 @@ impl Set<'_> {
         for &value in read.members {
             let Element { first_add, failed_add, .. } = self.element(value);
             let objection = match (first_add, failed_add) {
+                // An addition that was called before the read completed explains the member.
                 (Some(add), _) if !self.precedes(read.by, add) => continue,
                 (Some(late), _) => format!(" before {}", words::clause(self.history, late)),
                 (None, Some(failed)) => {
@@ -220,6 +232,7 @@ impl Set<'_> {
         if read.distinct.len() == read.members.len() {
             return None;
         }
+        // A member's first occurrence takes it out of `unseen`, so `remove` fails at the second.
         let mut unseen = read.distinct.clone();
         let value = read.members.iter().copied().find(|value| !unseen.remove(value))?;
         let sentence = format!("{} twice", self.read_with(read, value));
@@ -260,11 +273,12 @@ impl Set<'_> {
         None
     }
 
-    /// A read with one element, but without another that was added before it. The read may overlap
-    /// both additions, but no single moment has the second without the first.
+    /// A read with one element, but without another that was added before it: `add 1`, then
+    /// `add 2`, and `read [2]`. The read may overlap both additions, but at no moment does the set
+    /// have 2 without 1.
     fn reordered(&self, read: &Read<'_>) -> Option<Description> {
-        // Only the first of the lacking additions to complete is tried. If any of them precedes the
-        // addition of a member, that one does too.
+        // Of the additions that the read lacks, it suffices to try the first to complete. If any of
+        // them precedes the addition of a member, the first does too.
         let (first, lacking) = self.first_lacking(read)?;
         for &present in read.members {
             // The member may come from any of its additions, so `first` must precede even the
@@ -297,8 +311,8 @@ impl Set<'_> {
     }
 
     /// Two concurrent reads of which neither can be the earlier one, because each has an element
-    /// that the other lacks. Their times need no check: if one read preceded the other, `vanished`
-    /// would have reported them.
+    /// that the other lacks, as `read [1]` and `read [2]` do. Their times need no check: if one
+    /// read preceded the other, `vanished` would have reported them.
     fn forked(&self, one: &Read<'_>, other: &Read<'_>) -> Option<Description> {
         let (only_in_one, one_add) = self.only_in(one, other)?;
         let (only_in_other, other_add) = self.only_in(other, one)?;

@@ -11,6 +11,10 @@
 //! operation can be removed (delta debugging: Zeller and Hildebrandt, 2002). Each attempt is a
 //! *trial*, which checks the remaining operations again. The cost is bounded by a limit on the
 //! operations of all trials together.
+//!
+//! The history comes as a `ReadsFrom`: its operations with the write that each read saw, which is
+//! the read's *source*. A `ReadsFrom` has its own numbers for operations (`Op`), and `origin` turns
+//! such a number into a position in the history.
 
 use super::reduce::{WorkLimit, minimize, without};
 use crate::causal::order::{Extra, Readers, View, topological};
@@ -34,9 +38,9 @@ pub const READABLE_MAX: usize = 10;
 /// The smallest violating part that could be found, ascending. Unless the work limit was reached,
 /// no single operation of it can be removed.
 ///
-/// `reads_from` is the history with the write that each read saw. `seed` are the operations to
-/// start from, together with the writes that they read. If they do not violate, the whole history
-/// is used.
+/// Shrinking starts from the operations `seed` and their sources. If those do not violate by
+/// themselves, it starts from a violating range of the whole history instead.
+///
 /// ```
 /// use synod_check::{budget::Budget, causal, explain::shrink, generate::Script};
 /// use synod_check::{reads_from::ReadsFrom, verdict::Level};
@@ -68,10 +72,12 @@ pub fn smallest(
     remove_unneeded(reads_from, &mut best, &mut trial);
 
     // That is only a local minimum, and the history may have a smaller violation elsewhere. So if
-    // the result is too long to read, start again from a *window*, which is a range of the
-    // history's operations. That is pointless if no operation at all could be removed: either the
-    // violation needs the whole history, or a limit has been reached.
-    if best.len() > READABLE_MAX && best.len() < reads_from.len() {
+    // the result is too long to read, start again from a violating range of the history. That is
+    // pointless if no operation at all could be removed: either the violation needs the whole
+    // history, or a limit has been reached.
+    let is_too_long = best.len() > READABLE_MAX;
+    let could_remove_any = best.len() < reads_from.len();
+    if is_too_long && could_remove_any {
         let mut other = violating_window(reads_from, &mut trial);
         remove_unneeded(reads_from, &mut other, &mut trial);
         if other.len() < best.len() {
@@ -88,7 +94,7 @@ fn remove_unneeded(
     trial: &mut dyn FnMut(&[Op]) -> bool,
 ) {
     minimize(ops, |ops, chunk| {
-        // The reads of a removed write go with it, or they would be violations of their own.
+        // `closed` drops the reads of each removed write, or they would be violations of their own.
         let rest = reads_from.closed(&without(ops, chunk));
         if !trial(&rest) {
             return false;
@@ -101,13 +107,14 @@ fn remove_unneeded(
 /// Finds a short *window* that violates: a range of the operations, sorted so that each comes after
 /// its causes. It finds the shortest violating prefix, and then cuts off as much of its beginning
 /// as possible. More operations never repair a violation, so a binary search finds each of the two
-/// ends.
+/// ends. The order matters for that: every prefix has the sources of all its reads.
 ///
 /// Returns all operations if causality is cyclic, because there is no such order then.
 fn violating_window(reads_from: &ReadsFrom, trial: &mut dyn FnMut(&[Op]) -> bool) -> Vec<Op> {
     let mut order = Vec::new();
     let readers = Readers::of(reads_from);
-    // The causes are only each process's own order and the write that each read saw.
+    // `topological` fills `order`. An operation's causes are its source and the earlier operations
+    // of its process. Some checkers pass further causes as `Extra` edges, but none are needed here.
     let no_edges = Extra::new(reads_from.len());
     if topological(reads_from, &readers, &no_edges, View::Everything, &mut order).is_none() {
         return reads_from.ops().collect();
@@ -149,6 +156,7 @@ fn violating_window(reads_from: &ReadsFrom, trial: &mut dyn FnMut(&[Op]) -> bool
 /// Adds a *witness* for each write of unknown outcome: an operation that read its value. Without
 /// one, the write need not have happened, and the counter-example would prove nothing.
 fn with_witnesses(reads_from: &ReadsFrom, history: &History, mut kept: Vec<Op>) -> Vec<Op> {
+    // Finding a witness takes a scan of the whole history, which is too slow for many writes.
     if kept.len() > WITNESSED_MAX {
         return kept;
     }
@@ -159,7 +167,8 @@ fn with_witnesses(reads_from: &ReadsFrom, history: &History, mut kept: Vec<Op>) 
         if kept.iter().any(is_witness) {
             continue;
         }
-        // Prefer an answered witness. A compare-and-set of unknown outcome needs a witness itself.
+        // Prefer an answered witness: `false` sorts first. A witness of unknown outcome is a
+        // compare-and-set, which is a write too, and needs a witness itself.
         let witnesses = reads_from.ops().filter(is_witness);
         // If no operation of the history read the write, there is no witness to add.
         let Some(witness) = witnesses.min_by_key(|&op| is_unknown(op)) else { continue };
@@ -185,11 +194,14 @@ pub(crate) fn evidence(
     let part = reads_from.restricted(&kept);
     // The steps of the original pattern may name removed operations, so search the part again.
     match find(&part) {
+        // The part violates by itself, which is what `sufficient` claims. All its operations are
+        // cited, because the pattern need not include the witnesses.
         Some(in_part) => {
             let evidence = cite(&part, history, &in_part, part.ops());
             Evidence { sufficient: true, ..evidence }
         }
-        // The budget ran out. The original pattern still holds in the whole history.
+        // The part violates, so `find` can miss that only if its budget ran out. The original
+        // pattern still holds in the whole history.
         None => cite(reads_from, history, &found, found.operations.iter().copied()),
     }
 }
@@ -210,8 +222,9 @@ fn cite(
         after: reads_from.origin(step.after),
         why: step.why,
     };
-    // Some steps of the contradiction were derived by a rule. The `justification` proves those, and
-    // is shown after them.
+    // Some steps of the contradiction were derived. For example, one write must precede another
+    // because a process that knew the first read the second. The `justification` has the steps that
+    // prove the derived ones. They are shown last, and no step is shown twice.
     let mut cycle: Vec<Edge> = pattern.steps.iter().map(to_edge).collect();
     for edge in pattern.justification.iter().map(to_edge) {
         if !cycle.contains(&edge) {

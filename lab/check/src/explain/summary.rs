@@ -40,21 +40,26 @@ pub fn headline(history: &History, level: Level, evidence: &Evidence) -> String 
 
 /// Whether the checker wrote its reason for this very violation, instead of naming a pattern.
 fn reason_is_sentence(history: &History, level: Level, evidence: &Evidence) -> bool {
-    // The checkers of transactions write whole sentences. One that ends with the name of an anomaly
-    // comes from them too.
+    // The checkers of transactions write whole sentences. They also judge transactions with one
+    // access each, which a history stores as operations on registers. The model does not reveal
+    // that case, but the reason does: it ends with the name of an anomaly.
     if is_transactional(history.model) || Anomaly::of(&evidence.reason).is_some() {
         return true;
     }
-    // So do the checkers that judge one object at a time: those of linearizability, if each
-    // operation touches one key, and those of eventual consistency for sets and counters.
+    // The checkers that judge one object at a time write sentences too. For linearizability, that
+    // needs a *local* model, in which each operation touches one key. For eventual consistency,
+    // only sets and counters have such checkers.
     let is_judged_by_object = match level {
         Level::Linearizable => is_local(history.model),
         Level::Eventual => matches!(history.model, ModelKind::Set | ModelKind::Counter),
         _ => false,
     };
-    // A register's reason may still be a general one, which `from_operations` can improve on.
-    is_judged_by_object
-        && (history.model != ModelKind::Register || reason_names_process(history, evidence))
+    if !is_judged_by_object {
+        return false;
+    }
+    // A register's reason may still be a general one, which names no process. `from_operations` can
+    // improve on such a reason.
+    history.model != ModelKind::Register || reason_names_process(history, evidence)
 }
 
 /// Whether the reason mentions the process of a cited operation. True if none is cited, because
@@ -65,7 +70,8 @@ fn reason_names_process(history: &History, evidence: &Evidence) -> bool {
         || cited.any(|operation| evidence.reason.contains(&words::who(history, operation)))
 }
 
-/// Builds a sentence from the cited operations and steps, if they have a known shape.
+/// Builds a sentence from the cited operations and the *steps* of the evidence, each of which puts
+/// one operation before another. Returns `None` if they have no known shape.
 fn from_operations(history: &History, level: Level, evidence: &Evidence) -> Option<String> {
     let cited = &evidence.operations[..];
     // Eventual consistency cites two reads that disagree, although each was the last read of its
@@ -78,8 +84,9 @@ fn from_operations(history: &History, level: Level, evidence: &Evidence) -> Opti
         let other = final_read(history, other);
         return Some(format!("when all writes had completed, {one} and {other}"));
     }
-    // The causal patterns claim only what sessions and reads show, which is true at every level.
-    // They know only plain registers, so for other models the steps are the only source.
+    // `causal::describe` claims only what each process's own order and the reads show, as in "read
+    // x=0 after its own write of x=1". That is true whichever level is violated. It knows only
+    // plain registers, so for other models the sentence must come from the steps.
     if history.model == ModelKind::Register {
         let described = causal::describe(history, cited);
         return Some(described.unwrap_or_else(|| sentence::no_order(history, cited)));
@@ -99,8 +106,8 @@ fn against_real_time(history: &History, evidence: &Evidence) -> Option<String> {
         let reverse = Edge { before: edge.after, after: edge.before, why: Why::RealTime };
         edge.why != Why::RealTime && evidence.cycle.contains(&reverse)
     };
-    // Only a cycle of two steps fits one sentence: "a before b" by the replies, and "b before a" by
-    // real time.
+    // Only two opposite steps fit one sentence: "a before b" by the replies, and "b before a" by
+    // real time. If there is no such pair, the caller falls back on the checker's reason.
     let edge = evidence.cycle.iter().find(|edge| is_reversed_in_time(edge))?;
     // The replies put `late` first, but it was called after `early` had completed. The checkers'
     // steps always name operations of the history. Only evidence that a user of the library has
