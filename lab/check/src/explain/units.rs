@@ -2,16 +2,19 @@
 //! history to a small counter-example.
 //!
 //! A removal must not turn a possible history into an impossible one, or the smaller history would
-//! prove nothing. For example, without `enqueue 1`, a correct `dequeue 1` looks wrong. So these are
-//! the units, for the models that [`piece`](super::piece) does not treat as registers:
+//! prove nothing. For example, without `enqueue 1`, a correct `dequeue 1` looks wrong. These units
+//! are safe to remove:
 //!
 //! - A read, or a dequeue that found nothing, is a unit by itself: it changes nothing.
 //! - In a set, queue, bag, stack or priority queue, all operations on one element are a unit,
 //!   because the other elements behave the same without it. But an element stays as long as a
-//!   remaining read or drain returns it: without its addition, that reply would look wrong.
+//!   remaining read or *drain* (a dequeue of all elements at once) returns it: without the
+//!   element's addition, that reply would look wrong.
 //!
-//! All other operations stay: a dequeue of unknown outcome, which could have taken any element, and
-//! every change of a counter, bank, key-value store or versioned register.
+//! All other operations stay. A dequeue of unknown outcome could have taken any element. A change
+//! of a counter, bank, key-value store or versioned register affects later replies.
+//!
+//! Plain registers need no units, because [`piece`](super::piece) has a rule of its own for them.
 
 use hashbrown::{HashMap, HashSet};
 
@@ -34,7 +37,7 @@ impl Units {
             | ModelKind::Stack
             | ModelKind::PriorityQueue
             | ModelKind::Set => true,
-            // A change of these objects affects later replies, so only their reads are units.
+            // Only the reads of these objects are units.
             ModelKind::Counter | ModelKind::Bank | ModelKind::KeyValue | ModelKind::Versioned => {
                 false
             }
@@ -42,6 +45,8 @@ impl Units {
         };
         let observed = observed_elements(history, kept);
         let mut groups: Vec<Vec<u32>> = Vec::new();
+        // An element's position in `groups`. Equal elements of different objects share a unit,
+        // which only means that they are removed together.
         let mut group_of: HashMap<Value, usize, foldhash::fast::FixedState> = HashMap::default();
         for &i in kept {
             let operation = &history.operations[i as usize];
@@ -49,11 +54,10 @@ impl Units {
                 groups.push(vec![i]);
                 continue;
             }
-            // An operation that joins no group can never be removed. That holds for a change
-            // without a known element, and for the operations on an element that a read or drain
-            // returned.
+            // An operation that is skipped here joins no unit, and so stays in the history.
             let Some(element) = element_of(operation) else { continue };
-            if !has_elements || observed.contains(&element) {
+            let is_removable = has_elements && !observed.contains(&element);
+            if !is_removable {
                 continue;
             }
             // The first operation on an element starts a new group at the end of the list.
@@ -67,7 +71,8 @@ impl Units {
     }
 
     /// Removes units from `kept` as long as `trial` finds that the rest still violates. Returns
-    /// whether any was removed.
+    /// whether any was removed. `remove_chunks` proposes the units to try: a `chunk` is a range of
+    /// neighbouring units, first half of them, and in the end a single one.
     pub(super) fn shrink(
         mut self,
         kept: &mut Vec<u32>,
@@ -89,7 +94,7 @@ impl Units {
     }
 }
 
-/// The elements that the `kept` reads and drains returned. A *drain* is a dequeue of all elements.
+/// The elements that the `kept` reads and drains returned.
 fn observed_elements(
     history: &History,
     kept: &[u32],
@@ -98,18 +103,21 @@ fn observed_elements(
     for &i in kept {
         let operation = &history.operations[i as usize];
         match (&operation.call, operation.reply()) {
+            // A drain, or a read of the whole container.
             (_, Some(Reply::Values(elements))) => all.extend(elements.iter().copied()),
+            // A read of the next element, which leaves it in the container.
             (Call::Read, Some(Reply::Value(element))) => {
                 all.insert(*element);
             }
-            // A dequeue of one element does not hold that element back. It belongs to the element's
-            // unit, and is removed together with the enqueue.
+            // A dequeue of one element does not force that element to stay. It belongs to the
+            // element's unit, and is removed together with the enqueue.
             _ => {}
         }
     }
     all
 }
 
+/// Whether an operation changes nothing. A dequeue returns nil if it found the container empty.
 fn only_observes(operation: &Operation) -> bool {
     match operation.call {
         Call::Read => true,

@@ -3,6 +3,9 @@
 //! An operation has two forms. As a *clause* it is [`who`] and [`did`]: "process 4 read x=1". As a
 //! *noun* it is [`the`]: "process 2's write of x=2". Long values and lists are shortened, so that a
 //! sentence stays readable. If a history has only one, unnamed object, its key is left out.
+//!
+//! The texts come from an input file and go to a terminal, which would obey control characters in
+//! them. So the control characters in keys and values are escaped.
 
 use crate::etcd::{ReplyBody, Request};
 use crate::history::{
@@ -82,18 +85,21 @@ impl Phrase<'_> {
         let history = self.history;
         match (&self.operation.call, self.operation.reply()) {
             (Call::Read, _) => self.read(),
+            // A versioned register replies to a write with the version that it assigned.
             (Call::Write(new), Some(Reply::Number(version))) => {
                 format!("wrote {} (version {version})", self.assignment(*new))
             }
             (Call::Write(new), _) => format!("wrote {}", self.assignment(*new)),
+            // The flag `false` means that the store answered, but refused: here because the
+            // comparison failed, and for `Acquire` below because the lock was held.
             (Call::Cas { expected, new }, Some(Reply::Flag(false))) => {
                 format!("failed to replace {} by {}", self.assignment(*expected), self.value(*new))
             }
             (Call::Cas { expected, new }, _) => {
                 format!("replaced {} by {}", self.assignment(*expected), self.value(*new))
             }
-            // An unnamed key gets a stand-in only where the verb would otherwise be the whole
-            // phrase, as here and in "acquired the lock". "acquired with token 7" needs none.
+            // Most phrases simply omit an unnamed key: "acquired with token 7". Where that would
+            // leave a bare verb, a word replaces the key: "deleted it", "acquired the lock".
             (Call::Delete, _) => format!("deleted {}", self.key_or("it")),
             (Call::Append(new), _) => format!("appended {}{}", self.value(*new), self.key("to ")),
             (Call::Add(new), _) => format!("added {}{}", self.value(*new), self.key("to ")),
@@ -107,8 +113,8 @@ impl Phrase<'_> {
             }
             (Call::Acquire, _) => format!("acquired {}", self.key_or("the lock")),
             (Call::Release, _) => format!("released {}", self.key_or("the lock")),
-            // Accounts are printed exactly as the input names them, without the quoting and
-            // shortening of `key`. The same holds in balances.
+            // An account is printed as the input names it, without quotes or shortening, so that it
+            // looks the same as in a list of balances: "{a: 5, b: 3}".
             (Call::Transfer(transfer), _) => format!(
                 "transferred {} from {} to {}",
                 transfer.amount,
@@ -119,18 +125,21 @@ impl Phrase<'_> {
             (Call::Txn(_), Some(Reply::Txn(accesses))) | (Call::Txn(accesses), _) => {
                 format!("did {}", spell_accesses(history, accesses))
             }
+            // `spell_etcd` does not shorten its keys, so the whole phrase is shortened.
             (Call::Etcd(request), reply) => clip(&spell_etcd(history, request, reply)),
         }
     }
 
     fn read(&self) -> String {
         match self.operation.reply() {
+            // A versioned register replies with `[version value]`.
             Some(Reply::Values(pair)) if self.history.model == ModelKind::Versioned => {
                 // A reply that is not a pair is malformed, and has no value to show.
                 let [version, value] = pair[..] else { return "read".to_string() };
                 format!("read {} (version {})", self.assignment(value), self.value(version))
             }
             Some(reply) => format!("read {}", self.result(reply)),
+            // The read failed or has an unknown outcome, so it has no result.
             None => format!("called read{}", self.key("")),
         }
     }
@@ -227,13 +236,14 @@ pub fn key(history: &History, key: Key) -> String {
     }
 }
 
-/// A key as the input names it, without quotes. Control characters are still escaped, because a
-/// terminal would obey them.
+/// A key as the input names it, without quotes, and with its control characters escaped.
 fn bare_key(history: &History, key: Key) -> String {
     let name = history.key(key).to_string();
     if name.contains(char::is_control) { name.escape_debug().to_string() } else { name }
 }
 
+/// Whether a text is clear without quotes. It must not look like nil, a boolean or an integer, and
+/// it must be one visible word, or a reader could not see where it ends.
 fn is_plain_name(text: &str) -> bool {
     !matches!(text, "" | "nil" | "true" | "false")
         && text.parse::<i64>().is_err()
@@ -318,8 +328,8 @@ fn spell_access(history: &History, access: &Access) -> String {
         AccessKind::Write(new) => format!("write {key}={}", value(history, *new)),
         AccessKind::Append(new) => format!("append {} to {key}", value(history, *new)),
         AccessKind::ReadList(Some(list)) => {
-            // The list is shortened as one text, which keeps its end, where the latest appends are.
-            // So its elements are not shortened one by one.
+            // The latest appends are at the end of the list. So the whole list is passed to `clip`,
+            // which keeps the end, instead of showing the first members as `spell_reply` does.
             let elements: Vec<String> =
                 list.iter().map(|element| quoted(history.value(*element))).collect();
             format!("read {key}=[{}]", clip(&elements.join(" ")))
@@ -327,9 +337,10 @@ fn spell_access(history: &History, access: &Access) -> String {
     }
 }
 
-/// A request to etcd's store, with the revision of its reply: "wrote x=1 at revision 7". The
-/// importers store every key of etcd as text, so `key` would put quotes around a key such as 3.
-/// Keys are printed as they are instead, and the caller shortens the whole phrase.
+/// A request to etcd's store, with the revision of its reply: "wrote x=1 at revision 7".
+///
+/// It uses `bare_key`, because every key of etcd is stored as text, and the function `key` would
+/// print the key 3 as `"3"`.
 fn spell_etcd(history: &History, request: &Request, reply: Option<&Reply>) -> String {
     let reply = match reply {
         Some(Reply::Etcd(reply)) => Some(&**reply),
@@ -397,12 +408,11 @@ fn is_string(text: &str) -> bool {
     let is_collection = [("[", ']'), ("{", '}'), ("#{", '}')]
         .iter()
         .any(|(open, close)| text.starts_with(open) && text.ends_with(*close));
-    // Rust also parses "inf" and "NaN" as numbers, so the text must end with a digit. A text that
-    // parses as a 64-bit integer was a string in the input, because such an integer is not stored
-    // as text.
-    let is_other_number = text.ends_with(|last: char| last.is_ascii_digit())
-        && text.parse::<f64>().is_ok()
-        && text.parse::<i64>().is_err();
+    // Rust also parses "inf" and "NaN" as numbers, so the text must end with a digit.
+    let is_number =
+        text.ends_with(|last: char| last.is_ascii_digit()) && text.parse::<f64>().is_ok();
+    // The integer 3 is never stored as text, so the text "3" was a string in the input.
+    let is_other_number = is_number && text.parse::<i64>().is_err();
     !is_collection && !is_other_number
 }
 
@@ -427,6 +437,7 @@ fn clip(text: &str) -> String {
     // The "…" takes one character.
     let head_length = VALUE_CHARACTERS_MAX - tail_length - 1;
     let head: String = text.chars().take(head_length).collect();
+    // The text is longer than its tail, so the tail's first character is always found.
     let tail = text.char_indices().rev().nth(tail_length - 1).map_or("", |(at, _)| &text[at..]);
     format!("{head}…{tail}")
 }

@@ -10,6 +10,13 @@
 //! stays open until the model is known: `[:r x [1]]` may have read a list with one appended
 //! element, or a register whose value is `[1]`. It is parsed as a list, and `lists_to_values`
 //! corrects that in a history of registers.
+//!
+//! `[:r x nil]` is ambiguous too. In an invocation, nil is a placeholder for the result. In a
+//! reply, it is the result: an unwritten register or an empty list. It is parsed as `Read(None)`,
+//! a read with an unknown result, and `resolve_nil_reads` corrects that in replies.
+//!
+//! A *raw* value was parsed without knowing what it means, and keeps the structure of its text. To
+//! *intern* a key or a value is to store it in a table of the history, which gives it a number.
 
 use super::error::Expected;
 use super::form::{Form, Kind, Malformed, datum};
@@ -34,7 +41,7 @@ pub(super) fn from_form(
     forms.iter().map(|form| access_from_form(builder, survey, mapping, form, text)).collect()
 }
 
-/// Parses `[f key value]`, or `[r key]` for a read whose result is not known.
+/// Parses `[f key value]`, or `[r key]`, which means the same as `[r key nil]`.
 fn access_from_form(
     builder: &mut Builder,
     survey: &mut Survey,
@@ -47,6 +54,7 @@ fn access_from_form(
         Some([f, key]) => (f, key, None),
         _ => return Err(access.expected(EXPECTED)),
     };
+    // The user may have declared other names for the three kinds of access, with `--map`.
     let name = f.name().map(|name| mapping.access_name(name));
     // A write or an append without its value says nothing about what was stored.
     if value.is_none() && !matches!(name, Some("r" | "read")) {
@@ -57,7 +65,6 @@ fn access_from_form(
 
     let mut intern = |form: &Form<'_>| RawValue::from_form(builder, form, text).into_value(builder);
     let kind = match (name, &value.kind) {
-        // In an invocation, nil stands for the missing result. See `resolve_nil_reads`.
         (Some("r" | "read"), Kind::Nil) => AccessKind::Read(None),
         (Some("r" | "read"), Kind::Seq(members)) => {
             survey.has_txn_list_reads = true;
@@ -87,19 +94,24 @@ pub(super) fn from_raw(builder: &mut Builder, raw: RawValue) -> Result<Box<[Acce
     list.into_iter().map(|access| access_from_raw(builder, access)).collect()
 }
 
-/// Converts `[f key value]`. This accepts less than `access_from_form`, because it mirrors the
-/// survey's rule for recognizing such values: three parts, and a built-in name as `f`. The survey
-/// takes such a history for one of registers, so a list that was read is a single value here.
+/// Converts `[f key value]`.
+///
+/// Unlike `access_from_form`, this accepts neither `[r key]` nor the user's names for `f`: the
+/// survey would not have recognized a value with those as a list of accesses. And a list that was
+/// read is a single value here, because the survey infers a model of registers for such a history.
 fn access_from_raw(builder: &mut Builder, access: RawValue) -> Result<Access, Expected> {
     let parts: Vec<RawValue> = match access {
+        // All parts are scalars, as in `[:r x 1]`.
         RawValue::Values(parts) => parts.iter().copied().map(RawValue::One).collect(),
+        // Some part is a collection, as in `[:r x [1 2]]`.
         RawValue::List(parts) => parts.into_vec(),
         _ => return Err(EXPECTED.into()),
     };
     let Ok([RawValue::One(f), RawValue::One(key), value]) = <[RawValue; 3]>::try_from(parts) else {
         return Err(EXPECTED.into());
     };
-    // The function and the key were interned as values, like every part of a raw value.
+    // The function and the key were interned as values, like every scalar of a raw value. Keys
+    // have a table of their own, so the key is looked up and interned again.
     let name = builder.history_mut().value(f).to_string();
     let key_name = builder.history_mut().value(key).clone();
     let key = builder.key(key_name);
@@ -117,7 +129,8 @@ fn access_from_raw(builder: &mut Builder, access: RawValue) -> Result<Access, Ex
 pub(super) fn lists_to_values(builder: &mut Builder, accesses: &mut [Access]) {
     for access in accesses {
         if let AccessKind::ReadList(Some(members)) = &mut access.kind {
-            // Use the variants that a written list is parsed to, so that the read equals its write.
+            // The read must get the same value as the write of that list. A written list is parsed
+            // as a `Pair` if it has two scalars, and as `Values` if it has any other number.
             let list = match &members[..] {
                 [first, second] => RawValue::Pair(*first, *second),
                 _ => RawValue::Values(std::mem::take(members)),
@@ -142,10 +155,11 @@ pub(super) fn resolve_nil_reads(accesses: &mut [Access], model: ModelKind) {
     }
 }
 
-/// Turns the empty lists that were read from registers back into nil, for a history that has both
-/// lists and registers. There `resolve_nil_reads` has made an empty list of every read of nil,
-/// because only the whole history shows which keys are registers: those that are written, and never
-/// appended to.
+/// Turns the empty lists that were read from registers back into nil.
+///
+/// A history with the model `ListAppend` may have registers too: keys that are written, and never
+/// appended to. Only the whole history shows which keys those are. `resolve_nil_reads` sees one
+/// reply at a time, so it has made an empty list of every read of nil.
 pub(super) fn restore_nil_registers(history: &mut History) {
     let mut is_written = vec![false; history.keys.len()];
     let mut is_appended_to = vec![false; history.keys.len()];
@@ -188,6 +202,8 @@ pub(super) fn convert_to_registers(history: &mut History) -> bool {
         operation.key = access.key;
         operation.call = match access.kind {
             AccessKind::Write(value) => Call::Write(value),
+            // The caller converts only a history whose model has no lists, so no append is
+            // expected.
             _ => Call::Read,
         };
         if let Outcome::Ok(reply) = &mut operation.outcome {
@@ -207,10 +223,12 @@ pub(super) fn single_access(call: &Call) -> Option<&Access> {
 
 /// The reply to a transaction of one access, as the reply to a plain read or write.
 fn register_reply(reply: &Reply) -> Reply {
+    // Only a reply with accesses can hold the result of a read.
     let Reply::Txn(accesses) = reply else { return Reply::Done };
     match accesses.first().map(|access| &access.kind) {
         Some(AccessKind::Read(Some(value))) => Reply::Value(*value),
-        // This is a write, or a read whose result was not recorded, which is not a read of nil.
+        // A write has no result. A read whose result was not recorded gets `Done` too, which agrees
+        // with every state. A result of nil would claim that the register was unwritten.
         _ => Reply::Done,
     }
 }

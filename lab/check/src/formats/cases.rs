@@ -34,7 +34,7 @@ pub(super) fn read(
     while let Some(piece) = splitter.next_piece()? {
         is_empty = false;
         let buffer = parse_case(&piece, name, plan.mapping)
-            .map_err(|malformed| piece.error(plan.format, malformed))?;
+            .map_err(|malformed| piece.error(format, malformed))?;
         sink(buffer.finish(plan)?);
     }
     if is_empty {
@@ -43,6 +43,8 @@ pub(super) fn read(
     Ok(())
 }
 
+/// Parses one case. `piece` is the text of its JSON object, with its place in the input. The result
+/// buffers the operations, because their model may have to be inferred from all of them.
 fn parse_case<'a>(
     piece: &Piece<'_>,
     input_name: &str,
@@ -58,10 +60,12 @@ fn parse_case<'a>(
     // The model is a placeholder until `LineBuffer::finish` has chosen the real one.
     let builder = Builder::new(name, Format::Cases.name(), ModelKind::Register);
     let mut buffer = LineBuffer::new(builder, mapping);
-    // A case may span many lines, and reports name the line of each operation.
+    // Reports name the line of each operation, but the parser gives only its byte offset in the
+    // case. So `line` counts the line feeds up to the offset `counted_until`, each of them once.
     let mut line = piece.place.line;
     let mut counted_until = 0;
-    // `OPERATIONS_MAX` needs no check here: the parser's limit on the values in a case is lower.
+    // The limit on the operations of a history, `OPERATIONS_MAX`, needs no check here. The JSON
+    // parser has a lower limit on the number of values in one object.
     for operation in operations {
         let start = operation.at as usize;
         let passed = &piece.text.as_bytes()[counted_until..start];
@@ -73,6 +77,7 @@ fn parse_case<'a>(
         buffer.declared_model = Some(lines::parse_model(model)?);
     }
     // `get_some` would treat `null` as missing, but here it declares nil as the initial value.
+    // `initial` is the name that this field has in the header of our own format.
     buffer.declared_initial = case.get("initial_value").or_else(|| case.get("initial")).map(datum);
     Ok(buffer)
 }

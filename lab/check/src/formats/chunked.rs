@@ -22,11 +22,14 @@ impl<T> Chunked<T> {
     }
 
     pub(super) fn push(&mut self, item: T) {
-        let capacity = match self.chunks.last_mut() {
-            Some(chunk) if chunk.len() < CHUNK_ITEMS => return chunk.push(item),
-            Some(_) => CHUNK_ITEMS,
-            None => FIRST_CHUNK_CAPACITY,
-        };
+        if let Some(last) = self.chunks.last_mut()
+            && last.len() < CHUNK_ITEMS
+        {
+            last.push(item);
+            return;
+        }
+        // A history that has filled one chunk is not tiny, so later chunks start at full size.
+        let capacity = if self.chunks.is_empty() { FIRST_CHUNK_CAPACITY } else { CHUNK_ITEMS };
         let mut chunk = Vec::with_capacity(capacity);
         chunk.push(item);
         self.chunks.push(chunk);

@@ -1,7 +1,8 @@
 //! Parses the JSON histories of dbcop, a checker of transactional consistency.
 //!
 //! A history is an array of *sessions*, one for each client. A session is an array of transactions,
-//! and a transaction has *events*, which are its reads and writes. There are no times.
+//! and a transaction has *events*, which are its reads and writes of *variables* (keys). There are
+//! no times.
 //!
 //! ```text
 //! {"params": {"id": 7},
@@ -9,9 +10,9 @@
 //!             "success": true}]]}
 //! ```
 //!
-//! Newer versions of dbcop write an event as `{"Write": {"variable": 0, "version": 1}}`, and may
-//! write the array of sessions without the object around it. Their text format is read by
-//! [`super::dbcop_text`]. [`super::sessions`] builds the history.
+//! Newer versions of dbcop write an event as `{"Write": {"variable": 0, "version": 1}}`, where
+//! `version` is the value. They may also write *bare* sessions: the array without the object around
+//! it. Their text format is read by [`super::dbcop_text`]. [`super::sessions`] builds the history.
 
 use std::io::BufRead;
 
@@ -27,7 +28,7 @@ const EXPECTED_EVENT: &str = "an event {\"write\": true or false, \"variable\": 
     \"value\": ..}, or {\"Write\"|\"Read\": {\"variable\": .., \"version\": ..}}";
 
 /// Passes the histories of an input to `sink` one by one. Each top-level object is a history.
-/// Sessions that have no such object around them together form one further history.
+/// All bare sessions together form one further history.
 pub(super) fn read(
     input: impl BufRead,
     name: &str,
@@ -42,7 +43,8 @@ pub(super) fn read(
         is_empty = false;
         let locate = |malformed| piece.error(format, malformed);
         let form = parse(piece.text, Notation::Json).map_err(locate)?;
-        // The splitter steps into an outermost array, so an array here is a single session.
+        // The splitter does not return the outermost array of an input, but each of its members.
+        // So an array here is one bare session, and not the array of all sessions.
         if form.seq().is_some() {
             add_session(&mut bare_sessions, &form, piece.place.line).map_err(locate)?;
         } else {
@@ -60,9 +62,10 @@ pub(super) fn read(
     Ok(())
 }
 
-/// Parses an object with `params` and `data`. `line` is where the object begins. All its
-/// transactions are reported with that line.
+/// Parses an object with `params` and `data`. A `Form` is a parsed JSON value, which does not know
+/// its line. So all transactions are reported with `line`, where the object begins.
 fn parse_history(object: &Form<'_>, input_name: &str, line: u32) -> Result<Sessions, Malformed> {
+    // An input may hold several histories, and the ID tells them apart in reports.
     let name = match object.get_some("params").and_then(|params| params.get_some("id")) {
         Some(id) => format!("{input_name}#{}", datum(id)),
         None => input_name.to_string(),
@@ -103,13 +106,15 @@ fn parse_transaction(
     for event in events {
         accesses.push(parse_event(sessions, event)?);
     }
-    // The versions of dbcop differ in the name of this field, as they do in `value` and `version`.
+    // The name of this field depends on the version of dbcop.
     let success = transaction.get("success").or_else(|| transaction.get("committed"));
     let is_committed = success.and_then(Form::bool) != Some(false);
     Ok(Transaction { accesses, is_committed, line })
 }
 
 fn parse_event(sessions: &mut Sessions, event: &Form<'_>) -> Result<Access, Malformed> {
+    // `fields` is the object with the variable and the value. The newer notation nests it under
+    // `Read` or `Write`. In the older one it is the event itself, whose flag `write` is the verb.
     let (verb, fields) = match (event.get("Read"), event.get("Write"), event.get("write")) {
         (Some(fields), _, _) => (Verb::Read, fields),
         (_, Some(fields), _) => (Verb::Write, fields),
@@ -126,10 +131,11 @@ fn parse_event(sessions: &mut Sessions, event: &Form<'_>) -> Result<Access, Malf
     if verb == Verb::Write && value == Datum::Nil {
         return Err(event.expected(EXPECTED_EVENT));
     }
-    // The value of a failed read did not come from the database, so it must not be judged. A write
-    // is kept whatever its own `success` says: whether it took effect is decided by its transaction
-    // alone.
-    if verb == Verb::Read && event.get("success").and_then(Form::bool) == Some(false) {
+    // The value of a failed read did not come from the database, so the read is stored without a
+    // result. The `success` of a write is ignored: the write takes effect if and only if its
+    // transaction commits.
+    let has_failed = event.get("success").and_then(Form::bool) == Some(false);
+    if verb == Verb::Read && has_failed {
         return Ok(sessions.failed_read(datum(variable)));
     }
     Ok(sessions.access(verb, datum(variable), value))

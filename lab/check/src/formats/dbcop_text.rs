@@ -1,4 +1,6 @@
-//! Parses the text format of dbcop (`.hist`): sessions of transactions, without times.
+//! Parses the text format (`.hist`) of dbcop, a checker of transactional consistency.
+//!
+//! A history has one *session* for each client: its transactions in order, without times.
 //!
 //! ```text
 //! [x:=1 y:=2] [y==2 x:=3]!   // The first session. Its second transaction was aborted.
@@ -7,7 +9,8 @@
 //! ```
 //!
 //! Brackets enclose a transaction, whose reads and writes are called *events*. `x:=1` writes,
-//! `x==1` reads, and `x==?` reads the initial value. [`super::sessions`] builds the history.
+//! `x==1` reads, and `x==?` reads the initial value. A transaction must end on the line where it
+//! begins, but a session continues until a line of dashes. [`super::sessions`] builds the history.
 
 use std::io::BufRead;
 
@@ -22,6 +25,7 @@ use crate::recording::Recording;
 const BYTES_TO_DETECT: usize = 4096;
 
 /// Whether the first line with content starts like `[x:=1`. A bracket alone could be JSON or EDN.
+/// `head` is the beginning of the input, and may end inside a character.
 pub(super) fn recognizes(head: &[u8]) -> bool {
     let text = String::from_utf8_lossy(&head[..head.len().min(BYTES_TO_DETECT)]);
     let has_content =
@@ -42,6 +46,7 @@ fn split_event(event: &str) -> Option<(&str, Verb, &str)> {
         Some(sides) => (Verb::Write, sides),
         None => (Verb::Read, event.split_once("==")?),
     };
+    // `recognizes` relies on this test: JSON such as `["a==b"]` has the operator too.
     let is_identifier = !variable.is_empty()
         && variable.chars().all(|letter| letter.is_alphanumeric() || letter == '_');
     if !is_identifier || value.is_empty() {
@@ -58,20 +63,21 @@ pub(super) fn read(
 ) -> Result<Recording, ImportError> {
     let format = Format::Dbcop.name();
     let mut sessions = Sessions::new(name, format);
+    // No line of dashes is needed before the first session. Each session is a process.
     let mut process = sessions.begin_session();
     let mut bytes = Vec::new();
-    let mut number = 0;
+    let mut line_number = 0;
     loop {
         bytes.clear();
-        number += 1;
+        line_number += 1;
         match input.read_until(b'\n', &mut bytes) {
             Ok(0) => break,
             Ok(_) => {}
             Err(error) => {
-                return Err(ImportError::unreadable(format, Place::start_of(number), &error));
+                return Err(ImportError::unreadable(format, Place::start_of(line_number), &error));
             }
         }
-        let line = Line::without_comment(&bytes, number)?;
+        let line = Line::without_comment(&bytes, line_number)?;
         if is_session_separator(line.text.trim()) {
             process = sessions.begin_session();
         } else {
@@ -79,16 +85,18 @@ pub(super) fn read(
         }
     }
     if sessions.transaction_count() == 0 {
-        return Err(error_at(number, 0, "transactions, but there are none"));
+        return Err(error_at(line_number, 0, "transactions, but there are none"));
     }
     Ok(sessions.finish(options))
 }
 
+/// An error at `offset` bytes from the start of a line.
 fn error_at(line: u32, offset: usize, expected: &str) -> ImportError {
     ImportError::new(Format::Dbcop.name(), Place::in_line(line, offset), expected)
 }
 
-/// A line of the input, without its comment and trailing space.
+/// A line of the input, without its comment and trailing space. Leading space is kept, so that an
+/// offset in `text` gives the column for an error.
 struct Line<'a> {
     text: &'a str,
     number: u32,
@@ -110,6 +118,7 @@ impl<'a> Line<'a> {
         error_at(self.number, offset, what)
     }
 
+    /// Adds the transactions of this line, if any, to the session of `process`.
     fn add_transactions(
         &self,
         sessions: &mut Sessions,
@@ -146,7 +155,8 @@ impl<'a> Line<'a> {
         };
         let value = match value.parse() {
             Ok(number) => Datum::Int(number),
-            // `?` is the initial value, which can be read but not written.
+            // `?` is the initial value, which can be read but not written. It is stored as nil, the
+            // value of an unwritten variable.
             Err(_) if verb == Verb::Read && value == "?" => Datum::Nil,
             Err(_) => return Err(self.expected(event, "a whole number as the value")),
         };

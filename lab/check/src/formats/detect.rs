@@ -3,6 +3,10 @@
 //! The head may end in the middle of a value, so it is searched as text and not parsed. A wrong
 //! guess can be overridden with `--format`. The formats are listed in [`super`].
 //!
+//! EDN is Clojure's notation, in which Jepsen writes its *events*: an invocation and a completion
+//! for each operation. `Events` is the same in JSON. `Synod`, our own format, has one JSON line for
+//! each whole operation.
+//!
 //! Two values of `Format` cover several notations, because a new variant of that public enum would
 //! break the programs that match on it. `Cases` stands for small whole histories, either as JSON
 //! objects with `ops` or in textbook notation (`P1: w(x,1)`). `Dbcop` stands for transactions
@@ -22,7 +26,8 @@ pub(super) const HEAD_BYTES: usize = 64 << 10;
 const LOG_LINES_TO_DETECT: usize = 1000;
 
 /// A first line of up to this many bytes is taken for the start of a pretty-printed object, whose
-/// field names are on the following lines.
+/// field names are on the following lines. The number is a judgement: `{` or `[{` is far shorter,
+/// and a whole operation is usually longer.
 const SHORT_LINE_BYTES: usize = 40;
 
 const EXPECTED: &str = "a history: EDN or JSON operations ('{', '[', '('), or lines of a Jepsen \
@@ -37,8 +42,10 @@ pub fn detect(head: &[u8]) -> Result<Format, ImportError> {
             "a history as text or gzip, but the input is binary; unpack other archives first";
         return Err(error_after(&head[..zero], expected));
     }
+    // Some editors put an invisible byte-order mark before the text.
     let text = head.strip_prefix(UTF8_BOM).unwrap_or(head);
-    // The prefix of a log message can resemble a process's name in textbook notation.
+    // A line in textbook notation starts with the name of a process, and the prefix of a log
+    // message can be mistaken for one. So a text that fits both is a Jepsen log.
     if textbook::recognizes(text) && !is_jepsen_log(text) {
         return Ok(Format::Cases);
     }
@@ -53,7 +60,8 @@ pub fn detect(head: &[u8]) -> Result<Format, ImportError> {
         // Only EDN has comments after a semicolon, lists in parentheses, and tags.
         _ if preamble.has_edn_comment => Ok(Format::Edn),
         Some(b'(' | b'#') => Ok(Format::Edn),
-        // This comes before the brackets, because dbcop's text starts with one.
+        // dbcop's text starts with a bracket too (`[x:=1]`), so it must be tried before JSON and
+        // EDN.
         _ if dbcop_text::recognizes(content) || plume::recognizes(content) => Ok(Format::Dbcop),
         Some(b'{' | b'[') => detect_in_brackets(content),
         _ if is_jepsen_log(content) => Ok(Format::JepsenLog),
@@ -64,7 +72,8 @@ pub fn detect(head: &[u8]) -> Result<Format, ImportError> {
     }
 }
 
-/// An error at the end of `before`, which is the text before the mistake.
+/// An error at the end of `before`, which is the text before the mistake. It names the format as
+/// `unknown`, since none was detected.
 fn error_after(before: &[u8], expected: &str) -> ImportError {
     ImportError::new("unknown", Place::START.after(before), expected)
 }
@@ -73,6 +82,7 @@ fn error_after(before: &[u8], expected: &str) -> ImportError {
 struct Preamble {
     /// The length in bytes.
     length: usize,
+    /// Whether some comment starts with a semicolon.
     has_edn_comment: bool,
 }
 
@@ -96,7 +106,8 @@ impl Preamble {
     }
 }
 
-/// Whether one of the first lines is an event, or a message of one of Jepsen's loggers.
+/// Whether one of the first lines is an event (`0 :invoke :read nil`), or names one of Jepsen's
+/// loggers, such as `jepsen.util`. The messages about the setup may fill the whole head.
 fn is_jepsen_log(head: &[u8]) -> bool {
     // `detect` is public, so its caller may pass a whole file instead of a head.
     let text = String::from_utf8_lossy(&head[..head.len().min(HEAD_BYTES)]);
@@ -111,7 +122,7 @@ fn detect_in_brackets(content: &[u8]) -> Result<Format, ImportError> {
     match content.get(first_key) {
         // These start a keyword, a comment and a tag, none of which JSON has.
         Some(b':' | b';' | b'#') => Ok(Format::Edn),
-        // Without any key, EDN's parser will say what is missing.
+        // Empty or unclosed brackets fit both notations. Either parser would say what is missing.
         Some(b'}' | b']') | None => Ok(Format::Edn),
         Some(b'"') => Ok(detect_json(content)),
         Some(_) => {
@@ -124,15 +135,15 @@ fn detect_in_brackets(content: &[u8]) -> Result<Format, ImportError> {
 /// Tells the JSON formats apart by the field names of the first object. A name is searched for as
 /// text, so a field of a nested object matches too.
 fn detect_json(content: &[u8]) -> Format {
-    // Only dbcop has an array of arrays: its sessions of transactions.
+    // Only dbcop starts with an array of arrays: its sessions of transactions.
     let visible = content.iter().filter(|byte| !byte.is_ascii_whitespace());
     if visible.take(2).eq(b"[[") {
         return Format::Dbcop;
     }
     let text = String::from_utf8_lossy(content);
-    // A long first line is taken for a whole object, as in JSON lines, so a name inside a later
-    // operation cannot match. A short one, such as `{`, starts an object whose end is not known
-    // without parsing, so all of the head is searched.
+    // If the first line is long, it is taken for a whole object, and only that line is searched.
+    // Then a field inside the value of a later operation cannot suggest the wrong format. A short
+    // line, such as `{`, starts an object whose end is not known, so the whole head is searched.
     let first_object = match text.split_once('\n') {
         Some((line, _)) if line.len() > SHORT_LINE_BYTES => line,
         _ => &*text,
@@ -152,12 +163,16 @@ fn detect_json(content: &[u8]) -> Format {
     if has("ops") {
         return Format::Cases;
     }
-    // What remains is Jepsen's events or our own lines, and both may have a `type`. But our
-    // operations have a `start` and are never an `invoke`, and our header has the field `synod`.
+    // What remains is Jepsen's events or our own lines. Only our optional header line has the field
+    // `synod`, and every event has a `type`.
     let types = values_of(first_object, "type");
+    if has("synod") || types.is_empty() {
+        return Format::Synod;
+    }
+    // Our operations may have a `type` too, but it is never `invoke`, and they always have a
+    // `start`. So `invoke` proves an event, even if its value happens to have a field `start`.
     let is_invoke = types.iter().any(|value| value.starts_with("\"invoke\""));
-    let is_event = has("type") && (is_invoke || !has("start")) && !has("synod");
-    if is_event { Format::Events } else { Format::Synod }
+    if is_invoke || !has("start") { Format::Events } else { Format::Synod }
 }
 
 /// For each field with this name, the rest of `json` from the field's value on. The colon tells a

@@ -17,7 +17,8 @@ use hashbrown::{HashMap, HashSet};
 use crate::history::{Call, History, Key, Operation, Outcome, Reply, Value};
 
 /// Repeats each drain of unknown outcome once for every element that it can have taken.
-/// `drain_lines` has the input lines of drains, because their calls look like any other dequeue.
+/// A drain has already been stored as one `Call::Dequeue`, so only its line in the input tells it
+/// from a plain dequeue. `drain_lines` has the numbers of those lines.
 pub(super) fn expand_unanswered(history: &mut History, drain_lines: &[u32]) {
     let drain_lines: HashSet<u32, FixedState> = drain_lines.iter().copied().collect();
     let is_unanswered_drain = |operation: &Operation| {
@@ -25,13 +26,14 @@ pub(super) fn expand_unanswered(history: &mut History, drain_lines: &[u32]) {
             && operation.call == Call::Dequeue
             && drain_lines.contains(&operation.line)
     };
+    // Most histories have no such drain, and need not be copied.
     if !history.operations.iter().any(is_unanswered_drain) {
         return;
     }
     let remaining = count_remaining_elements(history);
     let mut expanded = Vec::with_capacity(history.operations.len());
     for operation in &history.operations {
-        // A drain stays in the history even if it can have taken nothing.
+        // Even if no element remains, one copy is kept, so that no recorded operation disappears.
         let copies =
             if is_unanswered_drain(operation) { remaining[&operation.key].max(1) } else { 1 };
         expanded.extend(std::iter::repeat_n(operation, copies).cloned());
@@ -39,21 +41,26 @@ pub(super) fn expand_unanswered(history: &mut History, drain_lines: &[u32]) {
     history.operations = expanded;
 }
 
-/// For the key of every operation, how many elements may have been enqueued, and not dequeued.
+/// For each queue, an upper bound on the elements that went in and were not seen to come out. The
+/// key of every operation gets an entry, so the caller may index the result.
 fn count_remaining_elements(history: &History) -> HashMap<Key, usize, FixedState> {
     let mut remaining: HashMap<Key, usize, FixedState> = HashMap::default();
     for operation in &history.operations {
         let count = remaining.entry(operation.key).or_default();
         match (&operation.call, &operation.outcome) {
-            // An enqueue that timed out may have taken effect. If it were not counted, dequeuing
-            // its element would use up the count of another, which would be reported as lost.
+            // An enqueue that timed out may have taken effect. If it were not counted, the dequeue
+            // of its element would still lower the count. The drain would get one copy too few, and
+            // another element would be reported as lost.
             (Call::Enqueue(_), Outcome::Ok(_) | Outcome::Unknown) => *count += 1,
             // A dequeue that returned nil found the queue empty, and took nothing.
             (Call::Dequeue, Outcome::Ok(Reply::Value(value))) if *value != Value::NIL => {
-                // A dequeue may be invoked before the enqueue of its element, or return an element
-                // that nobody enqueued. The count then ends up too high, which is the safe side.
+                // The count can be 0 here: the operations are in the order of their invocations,
+                // and a dequeue may be invoked before the enqueue of its element. That dequeue is
+                // then not subtracted, and the count ends up too high, which does no harm.
                 *count = count.saturating_sub(1);
             }
+            // A failed operation moved nothing. A dequeue of unknown outcome may have taken
+            // nothing, so its element may be left for the drain.
             _ => {}
         }
     }

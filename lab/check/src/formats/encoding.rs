@@ -5,6 +5,10 @@
 //! mark*, an invisible character whose bytes show the encoding. The first bytes of a file reveal
 //! all of that. A national code page cannot be detected, so the parsers refuse such text where it
 //! occurs, with [`NOT_UTF8`].
+//!
+//! UTF-16 consists of *units* of two bytes, in little-endian or big-endian order. A character is
+//! one unit, or two *halves* of one unit each. The input is decoded in chunks, so a chunk may end
+//! inside a unit or between two halves. Those bytes wait for the next chunk.
 
 use std::io::{BufRead, Read};
 use std::ops::Range;
@@ -34,7 +38,8 @@ pub(super) enum Encoding {
     Utf16Big {
         mark: usize,
     },
-    /// UTF-8 whose lines end with a carriage return alone.
+    /// UTF-8 whose lines end with a carriage return alone. The parsers end a line only at a line
+    /// feed, and would see one long line. Such line ends are not looked for in UTF-16.
     OldMac {
         mark: usize,
     },
@@ -44,9 +49,11 @@ impl Encoding {
     /// Detects the encoding from the first bytes of an input.
     pub(super) fn of(head: &[u8]) -> Encoding {
         match head {
+            // The byte-order mark is U+FEFF.
             [0xff, 0xfe, ..] => return Encoding::Utf16Little { mark: 2 },
             [0xfe, 0xff, ..] => return Encoding::Utf16Big { mark: 2 },
-            // A history begins with ASCII characters, and in UTF-16 each of those has a zero byte.
+            // Without a mark, the zero bytes show UTF-16 and its order. A history begins with ASCII
+            // characters, and `{` is `7b 00` in little-endian order and `00 7b` in big-endian.
             [1..=0xff, 0, 1..=0xff, 0, ..] => return Encoding::Utf16Little { mark: 0 },
             [0, 1..=0xff, 0, 1..=0xff, ..] => return Encoding::Utf16Big { mark: 0 },
             _ => {}
@@ -101,8 +108,9 @@ impl<R: BufRead> Decoded<R> {
             let mut chunk = std::mem::take(&mut self.partial);
             let count = self.input.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk)?;
             if count == 0 {
-                // The input has ended, so nothing can complete these bytes. A single byte of a
-                // UTF-16 unit is dropped, and the first unit of a character of two becomes U+FFFD.
+                // The input has ended. `chunk` is empty, unless the input was cut off inside a
+                // UTF-16 character. Then an odd byte is dropped, and a lone first half becomes the
+                // replacement character U+FFFD.
                 self.decoded = self.decode(chunk);
                 return Ok(());
             }
@@ -117,14 +125,14 @@ impl<R: BufRead> Decoded<R> {
     fn partial_bytes(&self, chunk: &[u8]) -> usize {
         let (units, odd_byte) = chunk.as_chunks::<2>();
         let last_unit = match self.encoding {
-            // These bytes are passed on one by one, so a chunk may end inside a character.
+            // UTF-8 is copied byte by byte, so it does no harm if a chunk ends inside a character.
             Encoding::Utf8 { .. } | Encoding::OldMac { .. } => return 0,
             Encoding::Utf16Little { .. } => units.last().copied().map(u16::from_le_bytes),
             Encoding::Utf16Big { .. } => units.last().copied().map(u16::from_be_bytes),
         };
-        let ends_in_character = last_unit.is_some_and(|unit| HIGH_SURROGATES.contains(&unit));
+        let ends_with_first_half = last_unit.is_some_and(|unit| HIGH_SURROGATES.contains(&unit));
         // The first half of a character is one unit of 2 bytes, and must wait for the second half.
-        if ends_in_character { 2 + odd_byte.len() } else { odd_byte.len() }
+        if ends_with_first_half { 2 + odd_byte.len() } else { odd_byte.len() }
     }
 
     fn decode(&self, mut chunk: Vec<u8>) -> Vec<u8> {

@@ -57,7 +57,8 @@ pub struct ImportError {
     pub place: Place,
     /// What should have been there, as a phrase that follows the word "expected".
     pub expected: String,
-    /// If the input ends inside a value, where that value begins.
+    /// If the input ends inside a value, where that value begins. `place` is then the end of the
+    /// input, which does not help to find the bracket or quote that was never closed.
     pub begun: Option<Place>,
 }
 
@@ -93,8 +94,13 @@ impl ImportError {
 /// An error quotes this many characters: enough to find the text, and few enough for one line.
 const QUOTED_CHARACTERS: usize = 40;
 
-/// The end of an error: a line of its own that quotes the beginning of the text that was not
-/// understood.
+/// A suffix for an error's `expected` phrase. It quotes, on a line of its own, the beginning of
+/// `unread`, the input from the mistake on:
+///
+/// ```text
+/// line 1, column 1: expected a history,
+/// but found "<html>"
+/// ```
 pub(super) fn found(unread: &str) -> String {
     let line = unread.lines().next().unwrap_or_default().trim_end();
     if line.is_empty() {
@@ -102,7 +108,7 @@ pub(super) fn found(unread: &str) -> String {
     }
     let mut quoted = String::new();
     for letter in line.chars().take(QUOTED_CHARACTERS) {
-        // A control character could command the terminal.
+        // The error is printed to a terminal, which would obey control characters from the input.
         quoted.push(if letter.is_control() { ' ' } else { letter });
     }
     let more = if line.chars().count() > QUOTED_CHARACTERS { "…" } else { "" };

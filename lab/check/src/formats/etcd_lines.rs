@@ -6,13 +6,19 @@
 //! ```
 //!
 //! [`super::lines`] reads the process and the times, and calls this file for the rest. The names
-//! follow etcd's API; `docs/reference/history-format.md` lists every field. A number that a request
-//! omits is 0, as in etcd. A number that is missing from the body of a reply becomes
-//! [`UNRECORDED`], and is not checked. A missing `revision` of a reply becomes 0, which also means
-//! that it was not recorded.
+//! follow etcd's API; `docs/reference/history-format.md` lists every field.
 //!
-//! A *form* is a parsed JSON or EDN value. `fields::check` refuses an object in which the name of a
-//! field looks misspelt.
+//! What a missing number means depends on where it is missing:
+//!
+//! - In a request it is 0, as in etcd: no lease, no limit, the current revision.
+//! - In the body of a reply it becomes [`UNRECORDED`], and is not checked. 0 cannot serve for that,
+//!   because it is a valid count and a valid lease.
+//! - The `revision` of a reply or a watch response becomes 0. Revisions start at 1, so there 0 does
+//!   mean "not recorded".
+//!
+//! A *form* is a parsed JSON or EDN value. Its method `get_some` treats a field of `null` as
+//! missing, and `get` does not. `fields::check` refuses an object in which the name of a field
+//! looks misspelt, because that field would otherwise count as missing.
 
 use super::fields;
 use super::form::{Form, Malformed, datum};
@@ -44,6 +50,7 @@ pub(super) fn request(builder: &mut Builder, form: &Form<'_>) -> Result<Request,
             fields::check(&fields::COMPACT, body)?;
             Request::Compact { revision: number(body, "revision", 0)? }
         }
+        // Only the revision in the reply to such a request is checked, so its body is not read.
         "other" => Request::Other,
         _ => return Err(form.expected(EXPECTED_REQUEST)),
     })
@@ -105,6 +112,7 @@ fn compare(builder: &mut Builder, object: &Form<'_>) -> Result<Compare, Malforme
     fields::check(&fields::COMPARE, object)?;
     let key = key(builder, object)?;
     let to = object.get("to").ok_or_else(|| object.expected("\"to\": what is compared with"))?;
+    // `to` must be a number for every target but `value`, so it is converted only on demand.
     let to_number = || to.whole_number().ok_or_else(|| to.expected("a whole number"));
     let target = match object.get("target").and_then(Form::name) {
         Some("version") => CompareTarget::Version(to_number()?),
@@ -134,8 +142,10 @@ pub(super) fn reply(
     fields::check(&fields::REPLY, object)?;
     let revision = number(object, "revision", 0)?;
     if let Some(error) = object.get_some("error") {
-        // These three errors are definite answers, which can be checked. After any other error the
-        // outcome is unknown, and the line must say so with its `type` instead.
+        // These three errors are definite answers, which can be checked: the revision was
+        // compacted, the revision is in the future, or the lease does not exist (for a grant,
+        // exists already). After any other error, such as a timeout, the outcome is unknown, and
+        // the line must have `"type":"info"` instead.
         let body = match error.name() {
             Some("compacted") => ReplyBody::Compacted,
             Some("future") => ReplyBody::FutureRevision,
@@ -144,17 +154,16 @@ pub(super) fn reply(
         };
         return Ok(Reply { revision, body });
     }
+    let has_range_result = || object.get("pairs").is_some() || object.get("count").is_some();
     let body = match request {
-        // If the reply has neither field, the result was not recorded. That must not count as an
-        // empty range, so such a reply gets the body `Nothing` below.
-        Request::Range(_) if object.get("pairs").is_some() || object.get("count").is_some() => {
-            ReplyBody::Range(range_reply(builder, object)?)
-        }
+        Request::Range(_) if has_range_result() => ReplyBody::Range(range_reply(builder, object)?),
         Request::Delete(_) => ReplyBody::Deleted(number(object, "deleted", UNRECORDED)?),
         Request::Txn(_) => ReplyBody::Txn {
             replies: array(builder, object, "replies", txn_reply)?,
             succeeded: flag(object, "succeeded")?,
         },
+        // The other replies have only a revision. So has the reply to a read whose result was not
+        // recorded: taken for an empty range, it would claim that the keys do not exist.
         _ => ReplyBody::Nothing,
     };
     Ok(Reply { revision, body })
@@ -172,6 +181,7 @@ fn txn_reply(builder: &mut Builder, form: &Form<'_>) -> Result<TxnReply, Malform
     })
 }
 
+/// The result of a read. Missing `pairs` count as none, also if the reply has a `count`.
 fn range_reply(builder: &mut Builder, object: &Form<'_>) -> Result<RangeReply, Malformed> {
     let pairs = array(builder, object, "pairs", key_value)?;
     Ok(RangeReply { pairs, count: number(object, "count", UNRECORDED)? })
@@ -183,7 +193,8 @@ fn key_value(builder: &mut Builder, object: &Form<'_>) -> Result<KeyValue, Malfo
     state_of_key(builder, key, object)
 }
 
-/// The value of `key` with its revisions, its version and its lease.
+/// The value of `key` with its revisions, its version and its lease. The key is a parameter,
+/// because the `previous` state in a watch event does not repeat it.
 fn state_of_key(builder: &mut Builder, key: Key, object: &Form<'_>) -> Result<KeyValue, Malformed> {
     Ok(KeyValue {
         key,
@@ -210,6 +221,7 @@ pub(super) fn add_watch(
     let key = key(builder, request)?;
     let end = range_end(builder, request);
     let revision = number(request, "revision", 0)?;
+    // A watch may ask for progress notifications, and for each key's state before its change.
     let progress =
         if is_set(request, "progress")? { Progress::Wanted } else { Progress::NotWanted };
     let previous =
@@ -238,6 +250,7 @@ fn watch_response(
         Some(time) => time_scale.ticks(time, "time")?,
         None => 0,
     };
+    // The error that ended the stream. The empty text means that there was none.
     let error = object.get_some("error").map(|error| datum(error).to_string()).unwrap_or_default();
     Ok(WatchResponse { events, revision, kind, time, error: error.into() })
 }
@@ -250,8 +263,9 @@ fn watch_event(builder: &mut Builder, object: &Form<'_>) -> Result<WatchEvent, M
         Some("delete") => Change::Delete,
         _ => return Err(object.expected("\"type\": put or delete")),
     };
+    // The key's state before the change. Here a missing field and `null` differ.
     let previous = match object.get("previous") {
-        // The previous state was not recorded, and is not checked.
+        // The state was not recorded, and is not checked.
         None => None,
         // `null` claims that the key did not exist. Any other value that is not an object has no
         // state to compare either, and is read like `null`.
@@ -299,12 +313,14 @@ fn range_end(builder: &mut Builder, object: &Form<'_>) -> RangeEnd {
     }
 }
 
+/// A field with a whole number, or `default` if it is missing.
 fn number(object: &Form<'_>, name: &str, default: i64) -> Result<i64, Malformed> {
     let Some(field) = object.get_some(name) else { return Ok(default) };
     field.whole_number().ok_or_else(|| field.expected(format!("a whole number as \"{name}\"")))
 }
 
-/// A boolean field, or `None` if it is missing.
+/// A boolean field, or `None` if it is missing. This is for what the store claimed, which must not
+/// be checked if it was not recorded.
 fn flag(object: &Form<'_>, name: &str) -> Result<Option<bool>, Malformed> {
     let Some(field) = object.get_some(name) else { return Ok(None) };
     match field.bool() {

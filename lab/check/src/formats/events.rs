@@ -8,10 +8,15 @@
 //! ```
 //!
 //! A completion of type `:fail` means that the operation did not happen, and `:info` that it may
-//! have. The order of the events defines real time; `:time` is used only where it agrees.
+//! have. The order of the events in the input says which came first. An event may also have a
+//! `:time`, which is corrected later if it contradicts that order. Times are converted to integers,
+//! called *ticks*.
 //!
 //! This file parses single events. `super::script` collects them in a *script*, and builds the
-//! history once the last one is known. Times are converted to integers, called *ticks*.
+//! history only after the last one, because the meaning of a value can depend on all events.
+//!
+//! A *form* is a parsed JSON or EDN value. Its method `get_some` treats a field of nil as missing,
+//! and `get` does not.
 
 use std::io::BufRead;
 
@@ -63,7 +68,9 @@ pub(super) fn read(
 
 struct EventParser<'a> {
     script: Script,
+    /// Refuses misspelt field names.
     field_checker: FieldChecker,
+    /// The user's names for functions. The *function* of an operation is its `:f`.
     mapping: &'a Mapping,
     time_scale: TimeScale,
 }
@@ -75,8 +82,9 @@ impl EventParser<'_> {
             return Err(map.expected("an operation as a map"));
         }
         self.field_checker.check(map)?;
-        // Only an event that names a process other than a client is skipped. An event without the
-        // field is kept: some histories name no processes, and the script then assigns them.
+        // An event that no client made is not an operation on the store, and is skipped. But an
+        // event without the field is kept: some histories name no processes, and the script then
+        // assigns them.
         let process = map.get("process");
         if process.is_some_and(|process| !is_client(process)) {
             return Ok(());
@@ -84,34 +92,20 @@ impl EventParser<'_> {
         let event_type = parse_type(map)?;
         let function = match map.get_some("f") {
             Some(f) => self.mapping.function_in(f)?,
-            // Histories for Elle may leave it out, because they have only transactions.
+            // Histories for Elle may leave `f` out, because they have only transactions.
             None => Function::Txn,
         };
         if function == Function::Ignore {
             return Ok(());
         }
-        let value = map.get("value");
-        // Without both fields, nothing says what the operation did.
-        if value.is_none() && map.get_some("f").is_none() {
-            return Err(map.expected("an operation with f or value"));
-        }
-        // The value of a `:fail` or an `:info` may be anything, such as an error message. It is not
-        // needed if the invocation has the argument. In a history without invocations, it is the
-        // only record of the argument, and must be parsed.
-        let is_unsuccessful = matches!(event_type, EventType::Fail | EventType::Info);
-        let is_value_unneeded = is_unsuccessful && self.script.has_invocations();
-        let value = match value {
-            Some(value) if !is_value_unneeded => {
-                self.script.parse_value(self.mapping, function, value, text)?
-            }
-            _ => RawValue::Nothing,
-        };
+        let value = self.parse_value(map, event_type, function, text)?;
 
         let builder = &mut self.script.builder;
         let key = map.get_some("key").map(|key| builder.key(datum(key)));
         let process = process.map(|process| builder.process(datum(process)));
         // A test marks the reads at its end, when the store should have converged, as final. The
-        // checkers identify such a read by the time of its invocation.
+        // checkers identify such a read by the time of its invocation, so the mark counts only on
+        // that event.
         let is_final_read = event_type == EventType::Invoke
             && function == Function::Read
             && map.get("final?").and_then(Form::bool) == Some(true);
@@ -131,11 +125,38 @@ impl EventParser<'_> {
         self.script.push(event).map_err(|expected| map.expected(expected))
     }
 
+    /// The event's value, or `RawValue::Nothing` if it has none that is needed.
+    fn parse_value(
+        &mut self,
+        map: &Form<'_>,
+        event_type: EventType,
+        function: Function,
+        text: &str,
+    ) -> Result<RawValue, Malformed> {
+        // Nil is a value here: a read may return it.
+        let Some(value) = map.get("value") else {
+            // With neither a function nor a value, nothing says what the operation did.
+            if map.get_some("f").is_none() {
+                return Err(map.expected("an operation with f or value"));
+            }
+            return Ok(RawValue::Nothing);
+        };
+        // The value of a `:fail` or an `:info` may be anything, such as an error message, so it is
+        // skipped if the invocation has the argument. Some histories record only completions. There
+        // this value is the only record of the argument, and must be parsed.
+        let is_unsuccessful = matches!(event_type, EventType::Fail | EventType::Info);
+        if is_unsuccessful && self.script.has_invocations() {
+            return Ok(RawValue::Nothing);
+        }
+        self.script.parse_value(self.mapping, function, value, text)
+    }
+
     /// The event's time in ticks. The order of the events is enough for a check, so a time in an
     /// unknown notation counts as missing, and is not an error.
     fn parse_time(&mut self, map: &Form<'_>) -> Option<Time> {
         let time = map.get("time")?;
-        // The first time with a fraction makes the ticks finer, also for the earlier events.
+        // Whole ticks cannot hold a time such as 1.5. So the first time with a fraction switches to
+        // a finer unit, and the times of all earlier events are multiplied to match.
         if let Some(factor) = self.time_scale.adapt_to(time) {
             self.script.scale_times(factor);
         }
@@ -144,7 +165,8 @@ impl EventParser<'_> {
 }
 
 /// Whether a process is a client of the store. Jepsen also records the actions of its *nemesis*,
-/// the process that injects faults. A client is named by a whole number or by any other name.
+/// the process that injects faults. A client has a whole number, or a name other than `nemesis`.
+/// Anything else, such as nil, names no client.
 fn is_client(process: &Form<'_>) -> bool {
     process.int().is_some() || process.name().is_some_and(|name| name != "nemesis")
 }
@@ -155,9 +177,11 @@ fn parse_type(map: &Form<'_>) -> Result<EventType, Malformed> {
     event_type.ok_or_else(|| form.expected("invoke, ok, fail or info as the type"))
 }
 
-/// Why the store refused a compare-and-set. `synod test` adds this field to a `:fail` if the
-/// refusal is to be checked as an observation of the register. With any other value in the field,
-/// the operation simply did not happen.
+/// Why the store refused a compare-and-set: the key had another value, or none.
+///
+/// A plain `:fail` says nothing about the state. But a refusal has observed the register, perhaps
+/// in a stale state, so `synod test` adds the field `refusal` to have that checked. Without the
+/// field, or with an unknown reason, the result is `None`, and the event is a plain `:fail`.
 fn parse_refusal(map: &Form<'_>) -> Option<Refusal> {
     match map.get("refusal")?.name()? {
         "mismatch" => Some(Refusal::Mismatch),

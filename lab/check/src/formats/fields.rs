@@ -14,7 +14,7 @@ pub(super) struct Schema {
     synonyms: &'static [(&'static str, &'static str)],
 }
 
-/// Mistakes that are no typing errors, and so are not found by their edit distance.
+/// Other words for our fields. They are not typing errors, so `is_typing_error` cannot find them.
 const SYNONYMS: &[(&str, &str)] = &[
     ("stop", "end"),
     ("finish", "end"),
@@ -46,7 +46,8 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("title", "name"),
 ];
 
-/// Fields that many histories have and that are not needed, though some resemble ours.
+/// Additional fields that many histories have. They are never taken for mistakes, even if a schema
+/// has a similar name.
 const HARMLESS: &[&str] = &["time", "index", "error", "node", "line", "link", "position", "final?"];
 
 /// An operation in our own format.
@@ -63,7 +64,8 @@ pub(super) const HEADER: Schema = Schema {
     synonyms: SYNONYMS,
 };
 
-// The parts of requests to etcd's store, and of its replies.
+// The parts of requests to etcd's store, and of its replies. They have no synonyms, so only typing
+// errors are found in them.
 pub(super) const DELETE: Schema = Schema::new(&["key", "end"]);
 pub(super) const TXN: Schema = Schema::new(&["compare", "then", "else"]);
 pub(super) const RANGE: Schema = Schema::new(&["key", "end", "revision", "limit", "serializable"]);
@@ -87,10 +89,12 @@ pub(super) const WATCH_EVENT: Schema =
 
 /// An invocation or a completion in Jepsen's format.
 ///
-/// Most of `SYNONYMS` stand for fields that an event does not have, such as `start` and `end`.
-/// Which of the rest are listed here is a judgement. Without synonyms for `process`, a field such
-/// as `client` is skipped as unrelated. That cannot pair the wrong events: `process` is optional,
-/// but a history without it is refused as soon as two of its operations overlap.
+/// It has its own list of synonyms, because most of `SYNONYMS` stand for fields that an event does
+/// not have, such as `start` and `end`. The selection is a judgement.
+///
+/// `process` needs no synonyms. If a history calls it `client`, its events are read as having no
+/// process. Such a history is refused as soon as two operations overlap, so a completion is never
+/// paired with the wrong invocation.
 pub(super) const EVENT: Schema = Schema {
     names: &["process", "type", "f", "value", "key", "time", "index"],
     synonyms: &[
@@ -122,7 +126,8 @@ pub(super) fn check(schema: &Schema, object: &Form<'_>) -> Result<(), Malformed>
     Ok(())
 }
 
-/// Does the same as [`check`] for the millions of operations of a history, by remembering results.
+/// Does the same as [`check`] for the millions of operations of a history. It remembers results,
+/// because comparing each unknown name with every field of the schema is slow.
 pub(super) struct FieldChecker {
     schema: &'static Schema,
     /// The unknown names so far that resemble no field.
@@ -138,6 +143,7 @@ impl FieldChecker {
 
     pub(super) fn check(&mut self, object: &Form<'_>) -> Result<(), Malformed> {
         let entries = object.map().unwrap_or_default();
+        // A key that is not a text is never refused, so all such keys may count as the name "".
         let names = entries.iter().map(|(field, _)| field.name().unwrap_or_default());
         // The result depends on the names alone, so the same names are accepted again.
         if names.clone().eq(self.last_names.iter().map(String::as_str)) {
@@ -154,7 +160,8 @@ impl FieldChecker {
                 Some(meant) if object.get(meant).is_none() => {
                     return Err(self.schema.misspelt(field, name, meant));
                 }
-                // This name is not remembered, because a later object may lack the real field.
+                // The real field is present too, so this name is accepted here. It is not
+                // remembered as unrelated, because a later object may lack the real field.
                 Some(_) => {}
                 None => self.unrelated_names.push(name.to_string()),
             }
@@ -181,7 +188,8 @@ impl Schema {
         if HARMLESS.contains(&name) {
             return None;
         }
-        // Fields are looked up by their exact names, so `End` is a mistake for `end` too.
+        // The parsers look fields up by their exact names, and would skip `End`. In lower case it
+        // has no difference from `end`, and so is reported as a typing error below.
         let name = name.to_ascii_lowercase();
         // Several schemas share one list of synonyms, so the correct name may not be in this one.
         if let Some((_, correct)) = self.synonyms.iter().find(|(synonym, _)| *synonym == name)
@@ -193,19 +201,18 @@ impl Schema {
     }
 }
 
-/// Whether `name` is close enough to `field` to be a typing error. Longer fields tolerate more
-/// edits. One edit turns `id` or `f` into many unrelated names, so those tolerate none. For the
-/// same reason a name of two letters, such as `en`, is not taken for a field of three. The
-/// thresholds are a judgement: higher ones would find more mistakes, and refuse more harmless
-/// fields.
+/// Whether `name` is close enough to `field` to be a typing error. The thresholds are a judgement:
+/// higher ones would find more mistakes, and refuse more harmless fields.
 fn is_typing_error(name: &str, field: &str) -> bool {
     let tolerated_edits = match field.len() {
+        // One edit turns `id` or `f` into many unrelated names.
         0..=2 => 0,
+        // A name of two letters is just as easily one edit from a field, as `en` is from `end`.
         3 if name.len() <= 2 => 0,
         3..=6 => 1,
         _ => 2,
     };
-    // An edit changes the length by at most one.
+    // An edit changes the length by at most one, so the lengths rule out most names cheaply.
     name.len().abs_diff(field.len()) <= tolerated_edits
         && edit_distance(name.as_bytes(), field.as_bytes()) <= tolerated_edits
 }
@@ -218,12 +225,15 @@ fn edit_distance(one: &[u8], other: &[u8]) -> usize {
     let mut two_rows_up: Vec<usize> = Vec::new();
     let mut row_above: Vec<usize> = (0..=other.len()).collect();
     for i in 1..=one.len() {
+        // Entry 0 is `i`, since `i` deletions leave the empty text. The others are set below.
         let mut row = vec![i; other.len() + 1];
         for j in 1..=other.len() {
             let by_deletion = row_above[j] + 1;
             let by_insertion = row[j - 1] + 1;
             let by_replacement = row_above[j - 1] + usize::from(one[i - 1] != other[j - 1]);
             row[j] = by_deletion.min(by_insertion).min(by_replacement);
+            // The last two bytes of the prefixes are the same, in opposite order. That is one edit
+            // more than the prefixes without those bytes need.
             let is_swap =
                 i > 1 && j > 1 && one[i - 1] == other[j - 2] && one[i - 2] == other[j - 1];
             if is_swap {

@@ -62,7 +62,8 @@ pub enum Kind<'a> {
     Text(Cow<'a, str>),
     /// An EDN keyword without its colon, or an EDN symbol.
     Word(&'a str),
-    /// An array, vector, list or set. A set begins at the brace of its `#{`.
+    /// An array, vector, list or set. The offset of a set is that of the brace in its `#{`, so an
+    /// importer can tell a set from a list by the byte at that offset.
     Seq(Vec<Form<'a>>),
     /// The keys and values of a map or an object, in the order of the text.
     Map(Vec<(Form<'a>, Form<'a>)>),
@@ -177,6 +178,7 @@ struct Parser<'a> {
     /// The offset of the next unread byte.
     at: usize,
     notation: Notation,
+    /// The number of forms so far, which `FORMS_MAX` limits.
     form_count: u32,
     /// A stack with the members of all open sequences, so that each sequence is allocated once,
     /// when its length is known.
@@ -222,6 +224,7 @@ impl<'a> Parser<'a> {
     fn skip_space(&mut self, depth: u32) -> Result<(), Malformed> {
         while let Some(byte) = self.peek() {
             match (byte, self.notation) {
+                // 0x0c is a form feed.
                 (b' ' | b'\t' | b'\n' | b'\r', _) | (b',' | b'\x0c', Notation::Edn) => self.at += 1,
                 // The two bytes of a no-break space in UTF-8.
                 (0xc2, _) if self.peek_second() == Some(0xa0) => self.at += 2,
@@ -232,6 +235,8 @@ impl<'a> Parser<'a> {
                 }
                 (b'#', Notation::Edn) if self.peek_second() == Some(b'_') => {
                     self.at += 2;
+                    // The discarded form must be parsed to find its end. It counts as nested, so
+                    // that a long chain of `#_` cannot overflow the stack.
                     self.form(depth + 1)?;
                 }
                 _ => break,
@@ -283,7 +288,8 @@ impl<'a> Parser<'a> {
     fn character(&mut self) -> Kind<'a> {
         let start = self.at;
         self.at += 1;
-        // The character after the backslash belongs to it even if it is a delimiter.
+        // The first character after the backslash is taken even if it is a delimiter, as in `\(`.
+        // At the end of the text there is none to skip.
         self.at += self.text[self.at..].chars().next().map_or(0, char::len_utf8);
         self.skip_to_delimiter();
         Kind::Other(&self.text[start..self.at])
@@ -292,6 +298,7 @@ impl<'a> Parser<'a> {
     /// An array, vector, list or set that ends with the bracket `close`.
     fn sequence(&mut self, close: u8, depth: u32) -> Result<Kind<'a>, Malformed> {
         self.at += 1;
+        // The members below this position belong to the sequences around this one.
         let first = self.members.len();
         loop {
             self.skip_space(depth)?;
@@ -301,7 +308,9 @@ impl<'a> Parser<'a> {
             if self.peek().is_none() {
                 return Err(self.expected(format!("'{}'", close as char)));
             }
-            if self.is_json() && self.members.len() > first {
+            // JSON needs a comma between members. In EDN, commas were skipped as space.
+            let follows_member = self.members.len() > first;
+            if self.is_json() && follows_member {
                 self.require(b',', "',' or ']'")?;
                 self.skip_space(depth)?;
                 // Accept a trailing comma.
@@ -318,7 +327,7 @@ impl<'a> Parser<'a> {
     fn map(&mut self, depth: u32) -> Result<Kind<'a>, Malformed> {
         self.at += 1;
         // A top-level map is usually an operation, and most operations have at most 8 fields. Room
-        // for those avoids a reallocation.
+        // for those avoids a reallocation. Nothing is known about the size of a nested map.
         let mut entries = Vec::with_capacity(if depth == 0 { 8 } else { 0 });
         loop {
             self.skip_space(depth)?;
@@ -397,12 +406,13 @@ impl<'a> Parser<'a> {
         Ok(character)
     }
 
-    /// `u` and a UTF-16 unit in hexadecimal. A character beyond U+FFFF is two such escapes, each of
-    /// which holds ten bits of its distance from U+10000. The escape after a first half is taken
-    /// for the second half without a check. Any other lone half becomes the replacement character.
+    /// `u` and a UTF-16 unit in hexadecimal, such as `u00e9` for é.
     fn unicode_escape(&mut self) -> Result<char, Malformed> {
         self.at += 1;
         let mut code = self.hex_unit()?;
+        // A character beyond U+FFFF is written as two escapes, its *halves*. Each holds ten bits of
+        // the character's distance from U+10000. The second half is not validated, because any ten
+        // bits give a valid character.
         let has_second_escape = self.peek() == Some(b'\\') && self.peek_second() == Some(b'u');
         if HIGH_SURROGATES.contains(&code) && has_second_escape {
             self.at += 2;
@@ -410,6 +420,7 @@ impl<'a> Parser<'a> {
             let low_bits = self.hex_unit()? & 0x3ff;
             code = 0x10000 + (high_bits << 10) + low_bits;
         }
+        // A lone half is not a character, so a Rust string cannot hold it.
         Ok(char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER))
     }
 
@@ -428,7 +439,8 @@ impl<'a> Parser<'a> {
     fn short_integer(&mut self) -> Option<i64> {
         let rest = &self.text.as_bytes()[self.at..];
         let length = rest.iter().take(SAFE_DIGITS).take_while(|byte| byte.is_ascii_digit()).count();
-        // A longer number has a digit here, so the sum below cannot overflow.
+        // The number must end after these digits. That leaves `1.5` to `atom`, and also a number
+        // with more than `SAFE_DIGITS` digits, which could overflow the sum below.
         if !matches!(rest.get(length), Some(b',' | b' ' | b']' | b'}' | b'\n')) {
             return None;
         }
@@ -444,7 +456,8 @@ impl<'a> Parser<'a> {
         match (atom, self.notation) {
             ("true", _) => Ok(Kind::Bool(true)),
             ("false", _) => Ok(Kind::Bool(false)),
-            // `null` is nil in EDN too. Read as a symbol, it would be a value that nobody wrote.
+            // JSON's `null` is accepted in EDN too. As a symbol it would be an ordinary value, and
+            // a read of it would be reported as returning a value that nobody wrote.
             ("nil", Notation::Edn) | ("null", _) => Ok(Kind::Nil),
             _ if is_number(atom) => Ok(number(atom)),
             // The first byte was a delimiter, such as a stray closing bracket.
@@ -460,10 +473,11 @@ impl<'a> Parser<'a> {
     fn skip_to_delimiter(&mut self) {
         while let Some(byte) = self.peek() {
             let is_delimiter = match byte {
+                // The range is the space and the control characters below it, such as a line feed.
                 ..=b' ' | b',' | b';' | b'(' | b')' | b'[' | b']' | b'{' | b'}' | b'"' => true,
                 // A no-break space.
                 0xc2 => self.peek_second() == Some(0xa0),
-                // In EDN a colon is part of a keyword.
+                // In JSON a colon separates a name from its value. In EDN it is part of a keyword.
                 b':' => self.is_json(),
                 _ => false,
             };
@@ -483,7 +497,7 @@ fn is_number(atom: &str) -> bool {
 
 fn number(atom: &str) -> Kind<'_> {
     let mut digits = atom.strip_prefix('+').unwrap_or(atom);
-    // Data frames and spreadsheets write 3 as 3.0. A read of one must match a write of the other.
+    // Data frames and spreadsheets write 3 as 3.0, and a read of 3.0 must match a write of 3.
     if let Some((whole, fraction)) = digits.split_once('.')
         && !fraction.is_empty()
         && fraction.bytes().all(|byte| byte == b'0')
@@ -493,7 +507,8 @@ fn number(atom: &str) -> Kind<'_> {
     digits.parse().map_or(Kind::Other(atom), Kind::Int)
 }
 
-/// Converts a form to a key, a value or a process's name. A collection becomes a text.
+/// Converts a form to a key, a value or a process's name. A `Datum` is only nil, a boolean, an
+/// integer or a text, so everything else becomes a text.
 pub(super) fn datum(form: &Form<'_>) -> Datum {
     match &form.kind {
         Kind::Nil => Datum::Nil,
@@ -505,7 +520,8 @@ pub(super) fn datum(form: &Form<'_>) -> Datum {
     }
 }
 
-/// A form as a text that does not depend on the spaces and commas in the input.
+/// A form as a text that does not depend on the spaces and commas in the input, so that `[1,2]` and
+/// `[1 2]` are the same key or value.
 fn normalized_text(form: &Form<'_>) -> String {
     match &form.kind {
         Kind::Seq(members) => {

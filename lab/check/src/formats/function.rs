@@ -8,8 +8,8 @@
 use super::form::{Form, Malformed};
 use crate::history::ModelKind;
 
-/// What an operation does. There may be at most 32 functions, since the survey of a history keeps
-/// them as the bits of a `u32`.
+/// What an operation does. There may be at most 32 functions, because `super::survey` records
+/// which of them occur in a history as the bits of a `u32`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub(super) enum Function {
@@ -40,8 +40,8 @@ pub(super) enum Function {
     Release,
     Transfer,
     Txn,
-    /// A request to etcd's store. It appears only in error messages. No input can name it as `f`,
-    /// because such an operation has the field `request` instead.
+    /// A request to etcd's store. Such an operation has the field `request` instead of `f`, so no
+    /// input can name this function. It exists so that an error can say what the etcd model takes.
     Etcd,
     /// Asks a service to return the value that it is sent.
     Echo,
@@ -75,6 +75,7 @@ const NAMES: [(Function, &str); 62] = [
     (Delete, "del"),
     (Append, "append"),
     (Add, "add"),
+    // Maelstrom's broadcast test is checked as a set, to which each message is added.
     (Add, "broadcast"),
     (Remove, "remove"),
     (Generate, "generate"),
@@ -134,6 +135,7 @@ impl Function {
     /// The function with this built-in name, in upper or lower case.
     fn by_name(name: &str) -> Option<Function> {
         match NAMES.iter().find(|(_, known)| known.eq_ignore_ascii_case(name))? {
+            // The name "request" is only for messages.
             (Etcd, _) => None,
             (function, _) => Some(*function),
         }
@@ -144,12 +146,14 @@ impl Function {
         NAMES.iter().find(|(function, _)| *function == self).map_or("", |(_, name)| name)
     }
 
-    /// Whether a call has at most a key. Any value of such an operation is what it returned.
+    /// Whether a call passes nothing but a key. If such an operation has a value, that is its
+    /// result: the 3 of `read 3` was returned, while the 3 of `write 3` was passed.
     pub(super) fn has_no_argument(self) -> bool {
         matches!(self, Read | Generate | Dequeue | Drain | Pop | TakeMin | Acquire | Release)
     }
 
-    /// Whether an operation is meaningless without a value. An increment is not: it adds 1.
+    /// Whether an operation is refused if its line has no value. This is not the opposite of
+    /// `has_no_argument`: an increment, for example, may have an amount, and adds 1 without one.
     pub(super) fn requires_value(self) -> bool {
         matches!(
             self,
@@ -157,7 +161,8 @@ impl Function {
         )
     }
 
-    /// The functions of a Kafka-style log; `poll` is a name of `Dequeue`.
+    /// The functions of a Kafka-style log; `poll` is a name of `Dequeue`. A log is not a
+    /// `ModelKind`, so `of_model` cannot list them.
     pub(super) const OF_LOG: &'static [Function] = &[Send, Dequeue, Assign, Subscribe, Txn];
 
     /// The functions that a model has, in the order in which messages list them. Some lists have
@@ -169,15 +174,18 @@ impl Function {
             ModelKind::Versioned => &[Read, Write, Cas, Delete],
             ModelKind::KeyValue => &[Read, Write, Cas, Delete, Append],
             ModelKind::Etcd => &[Etcd],
+            // Issuing a unique ID is checked as adding a new element to a set.
             ModelKind::Set => &[Read, Add, Remove, Generate],
             ModelKind::Counter => &[Read, Increment, Decrement, Add],
+            // A read looks into a container without taking anything out.
             ModelKind::Queue | ModelKind::Bag => &[Read, Enqueue, Dequeue, Drain],
             ModelKind::Stack => &[Read, Push, Pop, Enqueue, Dequeue, Drain],
             ModelKind::PriorityQueue => {
                 &[Read, Insert, TakeMin, Enqueue, Dequeue, Drain, Add, Push, Pop]
             }
+            // A read of a lock is accepted, but its result is not checked.
             ModelKind::Mutex => &[Read, Acquire, Release],
-            // Transactions may mix lists and registers, so both models accept both changes.
+            // Transactions may mix lists and registers, so both models accept writes and appends.
             ModelKind::ListAppend => &[Read, Write, Append, Txn],
             ModelKind::TxnRegister => &[Read, Write, Append, Txn],
             ModelKind::Bank => &[Read, Transfer],
@@ -238,15 +246,16 @@ impl Mapping {
         self.function(name).map_err(|expected| f.expected(expected))
     }
 
-    /// Translates the user's name for an access inside a transaction to the built-in name. A name
-    /// that the user has not declared is returned as it is. The caller refuses all results but a
-    /// read, a write and an append.
+    /// Translates the user's name for a step of a transaction, such as the `r` of `[:r x 1]`. With
+    /// `--map load=read`, "load" becomes "read". A name that the user has not declared is returned
+    /// as it is, and the caller decides whether that names a read, a write or an append.
     pub(super) fn access_name<'a>(&self, name: &'a str) -> &'a str {
         self.declared(name).map_or(name, |function| function.name())
     }
 }
 
-/// A name without the colon of an EDN keyword.
+/// A name without the colon of an EDN keyword. A user may copy `:read` from a history, but the
+/// parser delivers that name as `read`.
 fn bare(name: &str) -> &str {
     name.trim().trim_start_matches(':')
 }

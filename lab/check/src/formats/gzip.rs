@@ -22,12 +22,14 @@ struct Decoder<R>(MultiGzDecoder<R>);
 impl<R: BufRead> Read for Decoder<R> {
     fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
         self.0.read(out).map_err(|error| match error.kind() {
+            // The decoder uses these kinds for data that ends early or is damaged.
             ErrorKind::UnexpectedEof | ErrorKind::InvalidInput | ErrorKind::InvalidData => {
                 Error::new(
                     ErrorKind::InvalidData,
                     "the gzip data is truncated or corrupt; copy the file again",
                 )
             }
+            // Other errors come from reading the file, and keep their own message.
             _ => error,
         })
     }

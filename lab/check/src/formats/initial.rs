@@ -1,10 +1,11 @@
-//! Chooses the initial value of registers. The rule depends on the operations only, never on the
-//! file format.
+//! Chooses the initial value of registers. The rule depends on the history and on what was
+//! declared, never on the file format.
 //!
 //! A register starts with nil, unless the user or the file declares another value. But two kinds of
-//! histories start with 0 by convention, and do not say so: those of a single register, as in
-//! Knossos, and those without real time, as in dbcop, PolySI and the literature. If they started
-//! with nil, a correct first read of 0 would be reported as a value that nobody wrote.
+//! histories start with 0 by convention, and do not say so: those of a single register without
+//! a name, as for the checker Knossos, and those without real time, as for the checkers dbcop and
+//! PolySI and in the literature. If they started with nil, a correct first read of 0 would be
+//! reported as a value that nobody wrote.
 //!
 //! So such a history starts with 0 if it never reads nil, and has an *early read* of 0: one that
 //! may have returned the initial value. `read 0, write 1, read 1` starts with 0, for example, while
@@ -16,17 +17,21 @@ use crate::history::*;
 use crate::reading::is_single_object;
 
 /// Sets the initial value to 0 where that is the convention. Call it once all operations and the
-/// model are known. A value that the user or the file declared must already be in the history.
-/// `by_user` and `by_file` are those declared values.
+/// model are known.
+///
+/// `by_user` is the value of `--initial`, and `by_file` the value that the input declares. The
+/// caller must already have stored the declared value in `history.initial`. Here they only select
+/// the rule.
 pub(super) fn choose(builder: &mut Builder, by_user: Option<&Datum>, by_file: Option<&Datum>) {
     let history = builder.history_mut();
     // The convention is one of plain registers. Other objects start empty, or as declared.
     if !matches!(history.model, ModelKind::Register | ModelKind::TxnRegister) {
         return;
     }
-    // In Knossos, a read of nil agrees with every state. Its histories cannot declare an initial
-    // value, so only the user's option selects that rule. A file that declares the value itself is
-    // in another format, and its reads of nil are checked like any other read.
+    // Knossos takes a read of nil for "result unknown", so histories that were recorded for it may
+    // have such reads although the register never held nil. Those histories cannot declare an
+    // initial value, so the user passes it. `by_file` does not select this rule: a file that
+    // declares a value is not for Knossos, and its reads of nil are checked.
     if by_user.is_some_and(|initial| *initial != Datum::Nil) {
         ignore_nil_reads(builder);
         return;
@@ -38,17 +43,18 @@ pub(super) fn choose(builder: &mut Builder, by_user: Option<&Datum>, by_file: Op
     // If 0 occurs nowhere in the history, no read has returned it.
     let Some(zero) = history.values.find(&Datum::Int(0)).map(Value) else { return };
     let Some((line, early_read)) = first_early_read(history, zero) else { return };
-    // A history has no real time if each of its processes has a clock of its own. A read of nil
-    // shows that this store returns nil for an unwritten register, and not 0.
-    let follows_convention = is_single_object(history) || history.clock == Clock::PerProcess;
+    let lacks_real_time = history.clock == Clock::PerProcess;
+    let follows_convention = is_single_object(history) || lacks_real_time;
+    // A read of nil shows that this store returns nil for an unwritten register, and not 0.
     if follows_convention && !has_nil_read(history) {
         history.initial = zero;
         let message =
             "0 is read here, so the initial value is assumed to be 0; --initial nil overrides that";
         builder.warn(WarningKind::Assumption, line, || message.into());
     } else if early_read == EarlyRead::BeforeWritesOfZero {
-        // The checker will find a violation, whose cause may be just the missing option. The other
-        // kind of early read needs no warning, because a write of 0 may explain it.
+        // The initial value stays nil, and no write explains this read. The checker will probably
+        // report a violation, whose only cause may be the missing option. `BeforeCompletedWrites`
+        // needs no warning, because a write of 0 may explain such a read.
         let message = "0 is read here before it is written, but the initial value is assumed to be \
             nil; --initial 0 overrides that";
         builder.warn(WarningKind::Assumption, line, || message.into());
@@ -60,11 +66,13 @@ pub(super) fn choose(builder: &mut Builder, by_user: Option<&Datum>, by_file: Op
 enum EarlyRead {
     /// It completed before any write of 0 was invoked, so no write explains it.
     BeforeWritesOfZero,
-    /// It was invoked before any write had completed. A concurrent write of 0 explains it too.
+    /// It was invoked before any write had completed, so the initial value may still have been
+    /// there. A concurrent write of 0 may explain it too.
     BeforeCompletedWrites,
 }
 
-/// The earliest writes of one key. A time is [`NEVER`] if there is no such write.
+/// The earliest writes of one key. A time is [`NEVER`], the greatest time, if there is no such
+/// write. A write of unknown outcome also completes at `NEVER`.
 #[derive(Clone, Copy)]
 struct FirstWrites {
     /// The first invocation of a write of 0.
@@ -80,10 +88,14 @@ impl FirstWrites {
         if self.zero_invoked == NEVER {
             return Some(EarlyRead::BeforeWritesOfZero);
         }
-        // Without a shared clock, the times of different processes cannot be compared.
+        // Without a shared clock, the times of different processes cannot be compared. The write of
+        // 0 may then have come first, so the read is no evidence of an initial 0.
         if clock != Clock::Shared {
             return None;
         }
+        // Equal times count as concurrent in both comparisons: a write that is invoked just as the
+        // read completes may explain it, and a write that completes just as the read is invoked
+        // may still take effect after it.
         if read.completed < self.zero_invoked {
             Some(EarlyRead::BeforeWritesOfZero)
         } else if read.invoked <= self.any_completed {
@@ -127,10 +139,14 @@ fn has_nil_read(history: &History) -> bool {
 }
 
 /// The values that an operation read. A compare-and-set that may have succeeded counts as a read
-/// of its expected value.
+/// of its expected value: after `cas 0 1` timed out, a read of 1 can only be explained if the
+/// register held 0.
 fn values_read(history: &History, position: usize) -> impl Iterator<Item = (Key, Value)> {
     let operation = &history.operations[position];
+    // A plain operation reads through its call, and a transaction through its *accesses*, which are
+    // the reads and writes inside it. No operation has both.
     let of_call = match operation.call {
+        // `value_written` is `None` if the operation failed or the comparison was refused.
         Call::Cas { expected, .. } if operation.value_written().is_some() => Some(expected),
         _ => operation.value_read(),
     };
@@ -156,8 +172,8 @@ fn values_written(history: &History, position: usize) -> impl Iterator<Item = (K
     of_call.map(|value| (operation.key, value)).into_iter().chain(of_accesses)
 }
 
-/// Removes the result of every read of nil, for registers that do not start with nil. In Knossos
-/// such a read agrees with every state, so histories that were recorded for it may have them.
+/// Removes the result of every read of nil, for registers that do not start with nil. The reply
+/// becomes `Done`, which agrees with every state, as a read of nil does in Knossos.
 fn ignore_nil_reads(builder: &mut Builder) {
     let history = builder.history_mut();
     // After a delete, nil is a state like any other.
@@ -166,7 +182,8 @@ fn ignore_nil_reads(builder: &mut Builder) {
     }
     let mut has_ignored = false;
     for operation in &mut history.operations {
-        // This matches only plain reads. A read of nil inside a transaction is still checked.
+        // Knossos's rule is about plain reads, and `value_read` matches only those. A read of nil
+        // inside a transaction is still checked.
         if operation.value_read() == Some(Value::NIL) {
             operation.outcome = Outcome::Ok(Reply::Done);
             has_ignored = true;
