@@ -115,6 +115,7 @@ impl Script {
                 invoked,
                 completed,
                 id,
+                // 0 means that there is no input with lines.
                 line: 0,
             });
         }
@@ -130,8 +131,8 @@ pub struct Random(u64);
 impl Random {
     /// A generator whose whole sequence is determined by `seed`.
     pub fn new(seed: u64) -> Random {
-        // The multiplier is the step of `bits`, and the offset is arbitrary. So all seeds share one
-        // sequence: seed n + 1 starts one number later in it than seed n.
+        // The multiplier is the constant that `bits` adds to the state, and the offset is
+        // arbitrary. So seed n + 1 gives the numbers of seed n, without the first.
         Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(0x632b_e59b_d9b4_e019))
     }
 
@@ -168,8 +169,10 @@ struct Planned {
 
 /// A random history of at most ten overlapping operations on one or two keys, with unique values.
 ///
-/// It imitates a register that is sometimes faulty. The probabilities have no meaning of their own:
-/// they make every level hold for some of the histories, and fail for others.
+/// It imitates a register that is sometimes faulty: a read may return a wrong value, and a write
+/// may be lost. The sizes are small so that brute force can try all orders. The probabilities have
+/// no meaning of their own: they make every consistency level hold for some of the histories, and
+/// fail for others.
 pub fn tiny(random: &mut Random) -> History {
     let processes = 1 + random.below(4);
     let keys = 1 + random.below(2);
@@ -179,6 +182,7 @@ pub fn tiny(random: &mut Random) -> History {
 
     // The plan comes first, so that a faulty read may return what is written later.
     let mut plan = Vec::with_capacity(operations);
+    // The values start at 1, because 0 is the initial value.
     for unique_value in 1..=operations as i64 {
         let process = random.below(processes);
         let key = random.below(keys);
@@ -193,11 +197,14 @@ pub fn tiny(random: &mut Random) -> History {
     for planned in &plan {
         // Time advances more slowly than operations last, so different processes overlap.
         now += random.below(4) as i64;
+        // A process makes one call at a time. Equal times count as an overlap, hence the `+ 1`.
         let invoked = now.max(busy_until[planned.process]) + 1 + random.below(3) as i64;
         let completed = invoked + 1 + random.below(6) as i64;
         busy_until[planned.process] = completed;
 
-        // This is the value that a read returns, or that a compare-and-set expects and finds.
+        // This is the value that a read returns, or that a compare-and-set expects and finds. The
+        // registers change in the order of the plan. The times may disagree with that order, so
+        // even a history without faults need not be linearizable.
         let seen = if random.percent(fault_percent) {
             any_value(&plan, planned, random)
         } else {
@@ -214,8 +221,7 @@ pub fn tiny(random: &mut Random) -> History {
         script = script.at(invoked, completed);
 
         if let Some(value) = planned.write {
-            // The second kind of fault: the write is acknowledged, but the register keeps its
-            // value.
+            // A lost write is acknowledged, but the register keeps its value.
             let is_lost = random.percent(fault_percent / 2);
             if !is_lost {
                 registers[planned.key] = value;

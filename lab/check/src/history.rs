@@ -46,7 +46,7 @@ pub enum Call {
     Remove(Value),
     /// Add to a counter (negative: subtract).
     Increment(i64),
-    /// Put an element at the end of a queue.
+    /// Put an element into a queue, a stack or a priority queue. The model decides the order.
     Enqueue(Value),
     /// Take the next element out of a queue or a stack. The reply is the element, or nil if there
     /// was none.
@@ -157,7 +157,8 @@ pub struct Operation {
 }
 
 impl Operation {
-    /// Whether the operation surely took effect.
+    /// Whether the operation surely took effect. That includes a compare-and-set that found another
+    /// value: it wrote nothing, but it did observe the register.
     pub fn is_ok(&self) -> bool {
         matches!(self.outcome, Outcome::Ok(_))
     }
@@ -196,7 +197,8 @@ impl Operation {
     }
 
     /// Whether this operation had completed before `other` was invoked: the real-time order of
-    /// linearizability.
+    /// linearizability. Equal times count as an overlap, because a clock can show the same time for
+    /// events in either order. An operation of unknown outcome precedes nothing.
     pub fn precedes(&self, other: &Operation) -> bool {
         self.completed < other.invoked
     }
@@ -219,8 +221,8 @@ pub enum Clock {
 pub enum ModelKind {
     /// One register for each key: read, write, cas, delete.
     Register,
-    /// One register for each key whose answers count the writes: the version comes with the value,
-    /// as in Jepsen's tests of etcd.
+    /// One register for each key, with a *version* that counts its writes. Replies have the version
+    /// beside the value, as in Jepsen's tests of etcd.
     Versioned,
     /// A text for each key: get, put, append.
     KeyValue,
@@ -263,7 +265,8 @@ pub fn is_transactional(model: ModelKind) -> bool {
 }
 
 /// Whether each operation touches only one key. Linearizability can then be judged key by key
-/// (locality: Herlihy and Wing 1990, theorem 1).
+/// (locality: Herlihy and Wing 1990, theorem 1). etcd's store is not local, although it is not
+/// judged by isolation levels either: all its keys share one revision.
 pub fn is_local(model: ModelKind) -> bool {
     match model {
         ModelKind::Register
@@ -293,7 +296,7 @@ pub struct Warning {
     pub count: u64,
 }
 
-/// The kinds of warnings.
+/// The kinds of warnings. The builder lists a history's warnings in the order of these variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum WarningKind {
     /// Two writes of one key wrote the same value, so a read does not say which it saw.
@@ -367,7 +370,8 @@ impl History {
         }
     }
 
-    /// Whether a person wrote it in textbook notation, instead of recording it from a run.
+    /// Whether a person wrote it in textbook notation, instead of recording it from a run. Such a
+    /// history is usually small enough for brute force, and need not end after its writes settled.
     pub(crate) fn is_exercise(&self) -> bool {
         self.format == "textbook"
     }
@@ -407,8 +411,9 @@ impl History {
         self.processes.get(process.0)
     }
 
-    /// A copy with only the operations at the positions `keep`, which must be ascending. It has the
-    /// same tables and model, but no warnings and no watch streams.
+    /// A copy with only the operations at the positions `keep`, which must be ascending so that
+    /// the copy is sorted too. It has the same tables and model, so its keys and values keep their
+    /// numbers. It has no warnings and no watch streams, since those describe the whole run.
     ///
     /// Position `i` of the copy is position `keep[i]` of this history.
     pub fn restricted(&self, keep: &[u32]) -> History {

@@ -5,6 +5,9 @@
 //! *enclosing* vector or list. A [`Splitter`] steps into that, and returns the text of each map as
 //! a [`Piece`]. It finds the end of a piece by counting the brackets outside of strings and
 //! comments, and checks nothing else. [`super::form`] parses the content.
+//!
+//! EDN is the notation of Clojure, in which Jepsen writes its histories. A *form* is any JSON or
+//! EDN value. A *place* is a line and a column, for errors.
 
 use std::io::BufRead;
 
@@ -25,7 +28,8 @@ pub struct Splitter<R> {
     place: Place,
     /// The bracket that closes the enclosing vector or list, while the splitter is inside one.
     enclosing_bracket: Option<u8>,
-    /// Whether any bracket has been opened. Only the first can start the enclosing sequence.
+    /// Whether the enclosing vector or list, or a piece, has begun. After that, a `[` begins a
+    /// piece, because only the first bracket of the input can enclose the whole history.
     has_started: bool,
     /// The text of the current piece.
     buffer: Vec<u8>,
@@ -70,26 +74,28 @@ impl<R: BufRead> Splitter<R> {
             match byte {
                 // A comma is space in EDN, and separates the members of an enclosing array in JSON.
                 b' ' | b'\t' | b'\r' | b'\n' | b'\x0c' | b',' => self.consume(byte),
-                // The bytes of a byte-order mark.
+                // Only one byte is peeked at a time, so the next two arms skip each byte of their
+                // character by itself. A byte-order mark belongs only at the start of the input.
                 0xef | 0xbb | 0xbf if !self.has_started => self.consume(byte),
-                // The bytes of a no-break space, which editors and web pages put for a space. As
-                // with the mark, each byte is skipped by itself, since only one byte is peeked at a
-                // time.
+                // Editors and web pages put a no-break space for a space.
                 0xc2 | 0xa0 => self.consume(byte),
+                // A semicolon starts a comment in EDN.
                 b';' if is_edn => self.skip_line()?,
-                // Comments that people put into JSON, after `//` or `#`, and the fences of
-                // Markdown. In EDN, `#` starts a form instead.
+                // People paste histories with `//` comments and with the code fences of Markdown.
+                // No piece starts with a slash or a backtick, so the first byte is enough.
                 b'/' | b'`' => self.skip_line()?,
+                // People also put `#` comments into JSON. In EDN, `#` starts a form instead.
                 b'#' if !is_edn => self.skip_line()?,
                 b'[' if !self.has_started => self.enter_sequence(byte, b']'),
+                // Only EDN has lists in parentheses.
                 b'(' if !self.has_started && is_edn => self.enter_sequence(byte, b')'),
                 _ if Some(byte) == self.enclosing_bracket => {
                     self.enclosing_bracket = None;
                     self.consume(byte);
                 }
-                // In EDN a tag may precede the map, as in `#jepsen.history.Op{..}`. A further
-                // sequence is a piece too, such as one session of dbcop. The parser or the importer
-                // refuses a piece that does not belong.
+                // In EDN a tag may precede the map, as in `#jepsen.history.Op{..}`. A vector or
+                // list is a piece too: the checker dbcop writes an array for each session. The
+                // parser or the importer refuses a piece that does not belong.
                 b'{' | b'#' | b'[' | b'(' => {
                     self.has_started = true;
                     return self.read_piece().map(Some);
@@ -171,7 +177,9 @@ impl<R: BufRead> Splitter<R> {
     }
 }
 
-/// For each byte, whether it can change the depth, the context or the line in [`Context::Data`].
+/// For each byte, whether it needs a closer look outside of strings and comments: it may open or
+/// close a bracket, begin a string, a comment or an EDN character, or end a line. All other bytes
+/// are *plain*, and only move the column.
 const IS_SIGNIFICANT: [bool; 256] = {
     let significant = b"{}[]()\";\\\n";
     let mut table = [false; 256];
@@ -186,7 +194,7 @@ const IS_SIGNIFICANT: [bool; 256] = {
 /// What the next byte is a part of.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Context {
-    /// None of the others. Only here do brackets count.
+    /// The text outside of strings, comments and characters. Only here do brackets count.
     Data,
     String,
     /// The byte after a backslash in a string.
@@ -237,6 +245,8 @@ impl Scanner {
         used
     }
 
+    /// Updates the depth and the context. The byte after a backslash is passed over, so that `\"`
+    /// does not end a string, and EDN's character `\]` does not close a bracket.
     #[inline]
     fn step(&mut self, byte: u8) {
         let is_edn = self.notation == Notation::Edn;

@@ -1,9 +1,9 @@
 //! Matches reads with writes if the store adds a version to the values of a register.
 //!
-//! The call writes the *plain* value `"red"`. Its `:ok` has the *stamped* value
-//! `{:text "red", :revision 7}`, and reads return that too. Taken literally, every read would
-//! return a value that nobody wrote. So either the writes get their stamped values, or the reads
-//! get the plain ones.
+//! For example, a call writes the *plain* value `"red"`. Its `:ok`, the event that reports its
+//! success, has the *stamped* value `{:text "red", :revision 7}`, and reads return that too. Taken
+//! literally, every read would return a value that nobody wrote. So either the writes get their
+//! stamped values, or the reads get the plain ones.
 //!
 //! A write that timed out has no `:ok`. Its stamped value shows only as an *orphan*: a value that
 //! was read, and that is in no call and no `:ok`. Such a write counts as a possible source of an
@@ -18,7 +18,8 @@ use super::late;
 use crate::history::{Call, History, Key, Operation, Outcome, Reply, Time, Value};
 
 /// How many pairs of an orphan and a timed-out write may be compared, since their number grows
-/// quadratically. With more pairs, any timed-out write of the key may be the source of an orphan.
+/// quadratically. With more pairs, none is compared, and every timed-out write counts as a possible
+/// source.
 const COMPARISONS: usize = 1_000_000;
 
 /// The stamped value of each write whose `:ok` differs from its call, by the time of that `:ok`.
@@ -42,7 +43,8 @@ pub(super) fn reconcile(history: &mut History, stamps: &Stamps) {
         return;
     }
     // Stamped values tell two writes of the same plain value apart, so they are preferred. But a
-    // compare-and-set may name its expected value without the version, and would never match one.
+    // compare-and-set may expect a plain value, which a register of stamped values would never
+    // hold. A history with a compare-and-set is therefore converted to plain values.
     let has_cas = history.operations.iter().any(|op| matches!(op.call, Call::Cas { .. }));
     if has_cas {
         remove_stamps(history, &plain_values);
@@ -51,6 +53,8 @@ pub(super) fn reconcile(history: &mut History, stamps: &Stamps) {
     }
 }
 
+/// The *unexplained* values: those that a read returned, but that no call may have written. Each is
+/// either a stamped value or a real violation.
 fn values_read_but_in_no_call(history: &History) -> BTreeSet<(Key, Value)> {
     let mut values = BTreeSet::new();
     for read in &history.operations {
@@ -72,6 +76,7 @@ fn plain_values_of_completed_writes(history: &History, stamps: &Stamps) -> Plain
     let mut plain_values = PlainValues::new();
     for write in &history.operations {
         let Some(plain) = write.value_written() else { continue };
+        // A write has no stamp if it timed out, or if its `:ok` only repeated the plain value.
         if let Some(stamped) = stamps.get(&write.completed) {
             plain_values.insert((write.key, *stamped), plain);
         }
@@ -86,6 +91,7 @@ fn match_timed_out_writes(
     unexplained: &BTreeSet<(Key, Value)>,
     plain_values: &mut PlainValues,
 ) -> BTreeSet<Time> {
+    // So far, `plain_values` has only the stamped values that some `:ok` showed.
     let orphans: Vec<(Key, Value)> =
         unexplained.iter().copied().filter(|read| !plain_values.contains_key(read)).collect();
     let timed_out: Vec<&Operation> =
@@ -95,8 +101,8 @@ fn match_timed_out_writes(
     for write in timed_out {
         // A read that timed out is the source of nothing.
         let Some(plain) = write.value_written() else { continue };
-        // Assume that this write may be a source, without comparing it. See `COMPARISONS`. The
-        // orphans then get no plain values, so `remove_stamps` leaves their reads as they are.
+        // Ruling this write out without a comparison could cause a false violation, so it counts
+        // as a source. The orphans get no plain values, so `remove_stamps` cannot convert them.
         if !can_compare_all {
             sources.insert(write.invoked);
             continue;
@@ -123,9 +129,8 @@ fn contains(history: &History, stamped: Value, plain: Value) -> bool {
     words.all(|word| stamped.split(is_separator).any(|other| other == word))
 }
 
-/// Lets each write store its stamped value. The timed-out writes that were invoked at the times
-/// `sources` get nil, which `late::infer_values` takes for a missing value. It gives the orphan
-/// that was read first to the write that was invoked first, and needs sorted operations for that.
+/// Lets each write store its stamped value. `sources` has the invocation times of the timed-out
+/// writes that may be the source of an orphan.
 fn stamp_writes(history: &mut History, stamps: &Stamps, sources: &BTreeSet<Time>) {
     for operation in &mut history.operations {
         // The caller has ruled out compare-and-sets, so only writes store a value.
@@ -133,9 +138,12 @@ fn stamp_writes(history: &mut History, stamps: &Stamps, sources: &BTreeSet<Time>
         if let Some(stamped) = stamps.get(&operation.completed) {
             *value = *stamped;
         } else if sources.contains(&operation.invoked) {
+            // In a timed-out write, nil marks the value as missing. It is filled in below.
             *value = Value::NIL;
         }
     }
+    // `infer_values` gives the orphan that was read first to the write without a value that was
+    // invoked first, and so on. It needs the operations in the order of their invocation.
     history.operations.sort_by_key(|operation| operation.invoked);
     late::infer_values(history);
 }

@@ -1,5 +1,6 @@
 //! Surveys the functions and values of a whole history, to infer what the input does not declare:
-//! the model, and the meaning of pairs.
+//! the model, and the meaning of pairs. A *function* is what an operation does, such as `read`. The
+//! *model* is the kind of object that the history is about, such as a register or a queue.
 //!
 //! Jepsen writes an operation on one of many independent objects as `[key value]`; such a history
 //! is *keyed*. Its etcd tests write a value as `[version value]`. A pair may also be a plain value.
@@ -39,7 +40,8 @@ enum View<'a> {
 }
 
 impl<'a> View<'a> {
-    /// The members of a pair whose first member is a scalar.
+    /// The members of a pair whose first member is a scalar, as a key or a version is. Two scalars
+    /// are stored as a `Pair`. A nested pair, such as `[7 [1 2]]`, is stored as a `List`.
     fn split_pair(self) -> Option<(Value, View<'a>)> {
         match self {
             View::Raw(RawValue::Pair(first, second)) => Some((*first, View::Scalar(*second))),
@@ -91,6 +93,8 @@ impl<'a> View<'a> {
 /// Whether a value is `[r key value]`, `[w key value]` or `[append key value]`.
 fn is_access(history: &History, raw: &RawValue) -> bool {
     let function = match raw {
+        // Three scalars are stored as `Values`. An access whose value is nested, such as
+        // `[:r x [1 2]]`, is stored as a `List`.
         RawValue::Values(parts) if let [function, _, _] = &parts[..] => function,
         RawValue::List(parts) if let [RawValue::One(f), RawValue::One(_), _] = &parts[..] => f,
         _ => return false,
@@ -146,10 +150,11 @@ impl Shapes {
         if !is_on_register {
             return;
         }
-        // What is ruled out stays so. This guard and the next only save the work of looking again.
+        // What is ruled out stays so. Testing the `rules_out` flags only saves work.
         if !self.rules_out_versions {
             self.note_version(history, stage, value);
         }
+        // Nil shows nothing about accesses, because any event may leave its value out.
         if !self.rules_out_accesses && !value.is_nil() {
             if value.is_accesses(history) {
                 self.has_accesses = true;
@@ -165,7 +170,7 @@ impl Shapes {
         let is_completion = stage != Stage::Invocation;
         let is_number = |version| matches!(history.value(version), Datum::Int(_));
         match value.split_pair() {
-            // This fits an invocation, but does not show that there are versions.
+            // A pair whose version is not yet known fits, but does not show that versions exist.
             Some((Value::NIL, _)) => {}
             Some((version, _)) if is_completion && is_number(version) => self.has_versions = true,
             // A key that was never written has no version.
@@ -229,7 +234,8 @@ impl Survey {
         raw: &RawValue,
     ) {
         self.functions |= bit_of(function);
-        // These operations name their keys inside their values, or have no keys.
+        // Transactions, transfers and operations on a log name their keys inside their values, and
+        // an echo has no key. None of their values is `[key value]`.
         let is_never_keyed = self.has_log_operations
             || matches!(function, Function::Txn | Function::Transfer | Function::Echo);
         if is_never_keyed {
@@ -244,8 +250,9 @@ impl Survey {
         }
         let value = View::Raw(raw);
         self.whole_values.note(history, stage, function, value);
-        // In both cases the history is known not to be keyed, so the pairs need no further look.
-        if !self.rules_out_keys && !self.has_key_field {
+        // If the key has a field of its own, it is not also in the value.
+        let may_be_keyed = !self.rules_out_keys && !self.has_key_field;
+        if may_be_keyed {
             self.note_as_keyed(history, stage, function, value);
         }
     }
@@ -276,6 +283,8 @@ impl Survey {
         }
         self.has_pairs = true;
         self.has_pair_without_argument |= stage == Stage::Invocation && function.has_no_argument();
+        // The types are evidence for the guess in `keys`. The nil of `[7 nil]` is only a missing
+        // value, and must not make a history of numbers look mixed.
         if value.value_type(history) == View::Scalar(key).value_type(history) {
             self.has_uniform_pair = true;
         } else if !value.is_nil() {
@@ -294,7 +303,8 @@ impl Survey {
         self.functions == bit_of(function)
     }
 
-    /// The meaning of pairs, or `None` if the history fits both meanings.
+    /// The meaning of pairs: `Each` if they are `[key value]`, with one object for each key, and
+    /// `One` if the values contain no keys. `None` if the history fits both meanings.
     pub(super) fn keys(&self) -> Option<Keys> {
         if self.rules_out_keys || self.has_key_field || !self.has_pairs {
             return Some(Keys::One);
@@ -354,6 +364,7 @@ impl Survey {
         } else if has_any(&[Increment, Decrement]) {
             ModelKind::Counter
         } else if has_any(&[Remove, Generate]) {
+            // Generating a unique ID is stored as adding that ID to a set.
             ModelKind::Set
         } else if self.has(Add) {
             // Jepsen has `add` for both counters and sets. The reads tell them apart. If they
@@ -369,8 +380,8 @@ impl Survey {
             // The maps are balances, in a history whose transfers were all left out.
             ModelKind::Bank
         } else if is_read_only && shapes.reads_collections {
-            // Nothing wrote these collections as values, so they are taken for the members of a
-            // set.
+            // No write stored these collections in a register, so each is taken for the members
+            // of a set.
             ModelKind::Set
         } else {
             ModelKind::Register

@@ -4,9 +4,9 @@
 //! initial value. People type these histories, so many spellings are accepted. Any other text is an
 //! error that quotes it, because an operation that is skipped or guessed would change the verdict.
 //!
-//! `textbook_marks` makes the punctuation plain, `textbook_cursor` reads words,
-//! `textbook_operation` reads one operation, and `textbook_parser` reads lines. This file builds
-//! the history.
+//! `textbook_marks` makes the punctuation *plain*, which mostly means ASCII. `textbook_cursor`
+//! reads words, and `textbook_operation` reads one operation. `textbook_parser` reads lines, and
+//! yields an `Entry` for each operation. This file detects the notation, and builds the history.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, Read};
@@ -39,7 +39,8 @@ const LINES_TO_DETECT: usize = 5;
 /// in the text then gets this notation's error, which helps more than one about an unknown format.
 pub(super) fn recognizes(head: &[u8]) -> bool {
     let text = text_of(head);
-    // EDN begins with these, and its comments may say anything.
+    // An EDN file may begin with a `;` comment or a list. The text of such a comment could pass for
+    // an operation, because this notation skips a semicolon as a separator.
     if is_json(head) || text.trim_start().starts_with([';', '(']) {
         return false;
     }
@@ -56,8 +57,8 @@ pub(super) fn recognizes(head: &[u8]) -> bool {
     false
 }
 
-/// Whether the line starts like `P1: fetch(`. The name may be a mistake, or one that `--map`
-/// declares: detection does not know the user's names.
+/// Whether the line starts like `P1: fetch(`. The name `fetch` may be a mistake, or the user may
+/// have declared it with `--map`, which is not available during detection.
 fn has_unknown_call(mut line: Cursor<'_>) -> bool {
     line.skip_filler();
     if label_words(&mut line).is_none() {
@@ -67,30 +68,35 @@ fn has_unknown_call(mut line: Cursor<'_>) -> bool {
     line.name().is_some() && line.eat(&["("])
 }
 
-/// Whether the line starts like `w(x,1)`, an operation without a process. With a number for the key
-/// it would more likely be in the format of the checker Plume, which has lines like `w(1,5,0,2)`.
+/// Whether the line starts like `w(x,1)`, an operation whose process was forgotten. The key must be
+/// a name. With a number for the key, the line is more likely in the format of the checker Plume,
+/// which has lines like `w(1,5,0,2)`.
 fn lacks_process(mut line: Cursor<'_>, mapping: &Mapping) -> bool {
     ReadOrWrite::parse(&mut line, mapping)
         .is_some_and(|operation| matches!(operation.key, Some(Datum::Text(_))))
 }
 
-/// Whether the first line that is not a comment opens a bracket, as JSON does. An empty input
-/// counts as JSON, whose parser then reports it.
+/// Whether the first line that is not a comment opens a bracket, as JSON does. `--format cases`
+/// covers both JSON and this notation, and this test chooses the parser.
 pub(super) fn is_json(head: &[u8]) -> bool {
     let is_comment = |line: &str| ["#", "//", "```"].iter().any(|mark| line.starts_with(mark));
     let text = text_of(head);
     let mut content = text.lines().map(str::trim_start).filter(|line| !line.is_empty());
-    let Some(first) = content.clone().next() else { return true };
-    // If there are only comments, the first one is tested, so the input is not JSON.
-    content.find(|line| !is_comment(line)).unwrap_or(first).starts_with(['{', '['])
+    // An empty input is left to the JSON parser to report.
+    if content.clone().next().is_none() {
+        return true;
+    }
+    content.find(|line| !is_comment(line)).is_some_and(|line| line.starts_with(['{', '[']))
 }
 
-/// The bytes as text whose lines end with a line feed.
+/// The bytes as text whose lines end with a line feed. Bytes that are not UTF-8 become the
+/// replacement character, so that `read` can report them with their line.
 fn text_of(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).replace("\r\n", "\n").replace('\r', "\n")
 }
 
-/// A cursor for each line that has a part of the history. `plain` is `text` with plain punctuation.
+/// A cursor for each line, except for comments, code fences and drawings of the time axis. `plain`
+/// is `text` with plain punctuation. The parser reads `plain`, while errors quote `text`.
 fn lines<'a>(text: &'a str, plain: &'a str) -> impl Iterator<Item = Cursor<'a>> {
     let numbered = (1..).zip(text.lines().zip(plain.lines()));
     let all = numbered.map(|(number, (original, plain))| Cursor::new(number, original, plain));
@@ -110,7 +116,8 @@ pub(super) fn read(
     let plain = normalized(&text);
     let mut parser = Parser::new(plan.mapping);
     for line in lines(&text, &plain) {
-        // Invalid bytes have become this character. They are harmless in a line of comment.
+        // Invalid bytes have become this character. The test is made for each line, and not for the
+        // whole text, so that a line of comment may be in another encoding.
         if line.rest.contains(char::REPLACEMENT_CHARACTER) {
             return Err(line.expected(NOT_UTF8));
         }
@@ -163,6 +170,8 @@ fn assumed_initial(entries: &[Entry<'_>]) -> Datum {
 /// The initial value that the text declares, if it declares one.
 fn declared_initial(parser: &Parser<'_>, assumed: &Datum) -> Result<Option<Datum>, ImportError> {
     let Some(initial) = &parser.initial else { return Ok(None) };
+    // The keys that the declaration names, such as `x` in `initially x = 5`. `initial: 5` names
+    // none, and is for all keys.
     let named: BTreeSet<String> = initial.keys.iter().map(Datum::to_string).collect();
     let is_named = |entry: &Entry<'_>| {
         entry.operation.key.as_ref().is_some_and(|key| named.contains(&key.to_string()))
@@ -176,8 +185,9 @@ fn declared_initial(parser: &Parser<'_>, assumed: &Datum) -> Result<Option<Datum
     Ok(Some(initial.value.clone()))
 }
 
-/// A warning for a line such as `H: w1(x,1) r2(x,0)`. Its indexes may number the operations of the
-/// process `H`, as is assumed, or name two processes. The verdict can depend on that.
+/// A warning for a line such as `H: w1(x,1) r2(x,0)`, whose operations have the *indexes* 1 and 2.
+/// They are taken to number the operations of the process `H`. But the author may have meant two
+/// processes in a history called `H`, and the verdict can depend on that.
 fn mixed_indexes(entries: &[Entry<'_>]) -> Option<Warning> {
     let mut first_indexes: BTreeMap<&str, &str> = BTreeMap::new();
     for Entry { at, process, operation, .. } in entries {
@@ -203,8 +213,8 @@ fn mixed_indexes(entries: &[Entry<'_>]) -> Option<Warning> {
 fn add_operations(builder: &mut Builder, entries: Vec<Entry<'_>>) -> Result<(), ImportError> {
     let all_times = entries.iter().filter_map(|entry| entry.times);
     let starts: BTreeSet<Time> = all_times.map(|(start, _)| start).collect();
-    // Without times, the text shows only the order within each process, not which of two lines came
-    // first.
+    // `starts` is empty if the text has no times. It then shows only the order within each process,
+    // not which of two lines came first.
     builder.history_mut().clock = if starts.is_empty() { Clock::PerProcess } else { Clock::Shared };
     let has_keys = entries.iter().any(|entry| entry.operation.key.is_some());
     let mut last_end_by_process = BTreeMap::new();

@@ -6,6 +6,9 @@
 //!
 //! *Filler* is what may stand between operations without any meaning: separators, markup, and the
 //! dashes and arrows with which books draw a *time line*.
+//!
+//! The cursor reads a line whose punctuation has been made *plain*: `ｗ（ｘ）` has become `w(x)`.
+//! The marks `——`, `……` and `、` of a Chinese keyboard remain, because each has two meanings.
 
 use crate::formats::error::{ImportError, Place, found};
 use crate::history::{Datum, NEVER, Time};
@@ -13,7 +16,8 @@ use crate::history::{Datum, NEVER, Time};
 /// The name of the format, in errors and reports.
 pub(super) const NAME: &str = "textbook";
 
-/// The characters of filler.
+/// The characters of filler. It has `]` but not `[`, because a `[` may also open the times of an
+/// operation: see `skip_filler`.
 const FILLER: &str = "-—_=>→~,、;.…|+*`$•]";
 
 /// The words of filler: "then" in English and Chinese, and the arrows of LaTeX. A final space keeps
@@ -138,8 +142,8 @@ impl<'a> Cursor<'a> {
         Some(Datum::text(&with_quotes[1..=length]))
     }
 
-    /// Reads a value that no bracket closes, such as the `a` of `W(x)a`. It ends where a time line
-    /// or the next operation begins.
+    /// Reads a value that no bracket closes, such as the `a` of `W(x)a`. Unlike a name, it must end
+    /// where a time line or the next operation begins: in `W(x)a-R(y)0`, it is `a` and not `a-R`.
     pub(super) fn open_value(&mut self) -> Option<Datum> {
         if self.rest.starts_with(['"', '\'']) {
             return self.datum();
@@ -149,12 +153,15 @@ impl<'a> Cursor<'a> {
             Some(digits) if digits.starts_with(|letter: char| letter.is_ascii_digit()) => digits,
             _ => self.rest,
         };
+        // In `r(x) Ry0` the value is missing, and the next operation must not be taken for it.
         if !unread.starts_with(is_value_letter) || begins_another_part(unread) {
             return None;
         }
         let is_number = unread.starts_with(|letter: char| letter.is_ascii_digit());
         loop {
             unread = unread.trim_start_matches(is_value_letter);
+            // These marks may join the parts of one value, as in `2.5` and `dark-red`. They may
+            // also be filler, so the text after the mark decides.
             let Some(after) = unread.strip_prefix(['-', '.', '/', '_']) else { break };
             // Only digits continue a number, so that `1-read x 1` is a value, a dash and an
             // operation.
@@ -177,6 +184,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads the start and the end of an operation: `[0,10]`, `@0-10`, or `@5` for an instant.
+    /// `None` if they are not whole numbers, or if their bracket is not closed.
     pub(super) fn times(&mut self) -> Option<(Time, Time)> {
         self.eat(&["@"]);
         let is_bracketed = self.eat(&["["]);
@@ -190,7 +198,8 @@ impl<'a> Cursor<'a> {
             end = time;
             *self = ahead;
         }
-        // Without this check, the point of `@1.5` would be taken for filler.
+        // Times are whole numbers. `[1.5]` is refused because no `]` follows the 1. `@1.5` needs a
+        // check of its own, or its point would be taken for filler.
         let has_fraction =
             self.rest.strip_prefix('.').is_some_and(|after| after.starts_with(char::is_numeric));
         let is_complete = if is_bracketed { self.eat(&["]"]) } else { !has_fraction };
@@ -221,10 +230,10 @@ pub(super) fn is_compact_operation(word: &str) -> bool {
         return false;
     }
     let is_number = value.bytes().all(|byte| byte.is_ascii_digit());
-    let is_letter = value.len() == 1 || datum_of(value) == Datum::Nil;
-    // Many words have three letters, such as `was` and `Red`. So if the value is a letter or nil,
-    // the verb must be a capital, and the key must be x, y or z.
-    is_number || (is_letter && verb.is_ascii_uppercase() && "xyz".contains(key))
+    let is_letter_or_nil = value.len() == 1 || datum_of(value) == Datum::Nil;
+    // Ordinary words have no digits, but many have three letters, such as `was` and `Red`. So if
+    // the value is not a number, the verb must be a capital, and the key must be x, y or z.
+    is_number || (is_letter_or_nil && verb.is_ascii_uppercase() && "xyz".contains(key))
 }
 
 /// Whether the text begins with an operation or with the name of a process, and so not with a
@@ -233,6 +242,7 @@ fn begins_another_part(text: &str) -> bool {
     let near = text.char_indices().nth(LOOKAHEAD).map_or(text, |(end, _)| &text[..end]);
     let word = leading(near, char::is_alphanumeric);
     let after_word = without_index(&near[word.len()..]);
+    // A `(` makes the word a verb, as in `R(y)`. A colon makes it a process, as in `P2:`.
     is_compact_operation(word) || after_word.trim_start().starts_with(['(', ':'])
 }
 

@@ -5,8 +5,8 @@
 //! Chinese keyboard. `Ｐ₁：ｗ（ｘ，１）` becomes `P1:w(x,1)` here, so that the parser in
 //! [`super::textbook`] needs to know only one spelling of each mark.
 
-/// The text with plain marks. Each character gives exactly one, so a column is the same in both
-/// texts.
+/// The text with plain marks. Each character is replaced by exactly one character, so an error that
+/// is found in the plain text has the same column in the user's text.
 ///
 /// Three marks stay, because their meaning depends on their place. A Chinese keyboard gives `——`
 /// for `_`, `……` for `^` and `、` for `/`, but people also use them as a dash, an ellipsis and a
@@ -16,7 +16,8 @@ pub(super) fn normalized(text: &str) -> String {
     let mut letters = text.chars().peekable();
     let mut previous = ' ';
     while let Some(letter) = letters.next() {
-        // A double dash stays, because it may stand for an underscore.
+        // A single `—` is a dash or a minus sign. In `——` both stay, because the pair may stand for
+        // an underscore. That needs the neighbours, so this mark is not handled in `plain`.
         let is_single_dash = letter == '—' && previous != '—' && letters.peek() != Some(&'—');
         plain_text.push(if is_single_dash { '-' } else { plain(letter) });
         previous = letter;
@@ -26,6 +27,7 @@ pub(super) fn normalized(text: &str) -> String {
 
 fn plain(letter: char) -> char {
     let distance_from = |first: char| u32::from(letter) - u32::from(first);
+    // Every call below stays within ASCII, so the fallback is never used.
     let nth_after = |first: char, n: u32| char::from_u32(u32::from(first) + n).unwrap_or(letter);
     match letter {
         // The full-width forms are in the same order as ASCII.
@@ -38,11 +40,14 @@ fn plain(letter: char) -> char {
             small => nth_after('a', small - 26),
         },
         '\u{1d7ce}'..='\u{1d7ff}' => nth_after('0', distance_from('\u{1d7ce}') % 10),
+        // Books write the key as a subscript, as in `Rₓ(5)`.
         'ₓ' => 'x',
         '。' | '｡' => '.',
+        // The half-width form of a mark that stays becomes its usual form.
         '､' => '、',
         '【' | '〔' | '〖' => '[',
         '】' | '〕' | '〗' => ']',
+        // A Chinese keyboard gives these for the braces of LaTeX, as in `W_{1}`.
         '「' | '『' => '{',
         '」' | '』' => '}',
         '《' | '〈' => '<',
@@ -57,8 +62,10 @@ fn plain(letter: char) -> char {
         '·' => '`',
         '“' | '”' => '"',
         '‘' | '’' => '\'',
+        // The sign for "perpendicular" looks like `⊥`, which books write for nil.
         '⟂' => '⊥',
-        // The byte-order mark and the zero-width space are invisible.
+        // The byte-order mark and the zero-width space are invisible, but Unicode does not count
+        // them as white space. They become a space, since removing them would shift the columns.
         '\u{feff}' | '\u{200b}' => ' ',
         _ => letter,
     }

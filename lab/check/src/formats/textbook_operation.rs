@@ -35,8 +35,9 @@ type Spelling = fn(&mut Cursor<'_>, &Mapping) -> Option<ReadOrWrite>;
 impl ReadOrWrite {
     /// Reads the operation that comes next. If there is none, the cursor does not move.
     pub(super) fn parse(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<ReadOrWrite> {
-        // `compact` precedes the spellings that begin with a key, or `Wx1-y.read(0)` would read the
-        // key `Wx1-y`.
+        // The first spelling that fits wins. `compact` must precede the two spellings that begin
+        // with a key. Otherwise the two operations `Wx1-y.read(0)` would be one read of the key
+        // `Wx1-y`.
         let spellings: [Spelling; 5] =
             [with_brackets, with_spaces, compact, as_method, as_assignment];
         for spelling in spellings {
@@ -61,6 +62,7 @@ fn is_acknowledgement(word: &str) -> bool {
 /// Skips a reply such as `=> ok`, and returns whether one came next.
 pub(super) fn skip_acknowledgement(line: &mut Cursor<'_>) -> bool {
     let mut ahead = *line;
+    // The mark before the reply is optional. An arrow is tried first, since `=>` begins with `=`.
     if !ahead.eat_arrow() {
         ahead.eat(&["=", ":", "/", "returns ", "返回"]);
     }
@@ -69,6 +71,7 @@ pub(super) fn skip_acknowledgement(line: &mut Cursor<'_>) -> bool {
         return false;
     }
     ahead.advance(word.len());
+    // The reply may have empty brackets, as in `Ok()`.
     ahead.eat(&["()"]);
     // With a colon or a bracket, the word names a process or an operation.
     if ahead.rest.starts_with([':', '(']) {
@@ -92,6 +95,7 @@ fn with_brackets(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<ReadOrWrite
         _ = result(line, function);
         return Some(ReadOrWrite { function, index, key: None, value: Datum::Nil });
     }
+    // Without an argument there is no key, and the value must follow, as in `read() -> 1`.
     if line.eat(&[close]) {
         return Some(ReadOrWrite { function, index, key: None, value: result(line, function)? });
     }
@@ -99,6 +103,7 @@ fn with_brackets(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<ReadOrWrite
     if line.eat(&[close]) {
         return with_one_argument(line, function, index, first);
     }
+    // Two arguments are the key and the value.
     if !line.eat_arrow() {
         // The separator is optional, because a space may take its place, as in `w(x 1)`.
         line.eat(&[",", "、", ";", ":=", "==", "=", ":", "←", "<-"]);
@@ -110,8 +115,14 @@ fn with_brackets(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<ReadOrWrite
     Some(ReadOrWrite { function, index, key: Some(first), value })
 }
 
-/// Completes an operation whose brackets held one argument. That is the key in `W(x)a`, but the
-/// value in `Wx(1)` and in `write(1)`.
+/// Completes an operation whose brackets held one argument, which may be the key or the value:
+///
+/// ```text
+/// W(x)a, W(7)a     a value follows, so the argument is the key
+/// Wx(1), Wx(a)     the index is the key, and the argument is the value
+/// write(1), W1(5)  there is no key, and the argument is the value
+/// W(x)             refused: the value was forgotten
+/// ```
 fn with_one_argument(
     line: &mut Cursor<'_>,
     function: Function,
@@ -121,12 +132,14 @@ fn with_one_argument(
     let is_name = matches!(argument, Datum::Text(_));
     // In `Wx(1)`, the `x` was parsed as an index. Books usually call their keys x, y and z.
     let index_is_usual_key = matches!(index.as_deref(), Some("x" | "y" | "z"));
-    // `Wx(1)` is complete, so a word after it belongs to the next operation.
+    // `Wx(1)` has its key and its value, so a word after it belongs to the next operation. `Wx(a)`
+    // is less clear: it counts as complete only if no value follows.
     let is_complete = index_is_usual_key && !is_name;
     if !is_complete && let Some(value) = result(line, function) {
         return Some(ReadOrWrite { function, index, key: Some(argument), value });
     }
-    // No value follows. In `W(x)` it was forgotten, and `x` must not be taken for it.
+    // No value follows. A name in the brackets is then more likely a key whose value was forgotten,
+    // as in `W(x)`, unless the index already supplies the key.
     if is_name && !index_is_usual_key {
         return None;
     }
@@ -166,7 +179,8 @@ fn with_spaces(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<ReadOrWrite> 
     // A number here is more likely a value without a key, as in `write 1`.
     let key @ Datum::Text(_) = line.datum()? else { return None };
     if line.eat(&[","]) {
-        // A word after the comma may be the next operation.
+        // A comma also separates operations, so only a number counts as the value. In
+        // `read x, write y 1`, the read has no value, and must not return the word `write`.
         let value @ Datum::Int(_) = line.open_value()? else { return None };
         return Some(ReadOrWrite::new(function, key, value));
     }
@@ -178,12 +192,13 @@ fn compact(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<ReadOrWrite> {
     let word = line.peek_word();
     let (verb, key_and_value) = word.split_at(word.chars().next()?.len_utf8());
     let function = function_named(verb, mapping)?;
+    // A key begins with a letter. A digit after the verb is an index, as in `W1`.
     if !key_and_value.starts_with(|letter: char| letter.is_ascii_alphabetic()) {
         return None;
     }
     let (key, value) = key_and_value.split_at(1);
     // A word that merely begins with a verb's letter is no operation. Without this check, `Wait5`
-    // would write `it5` to the key `a`.
+    // would write `it5` to the key `a`. A word of two letters, such as `Rx`, is checked below.
     if !value.is_empty() && !is_compact_operation(word) {
         return None;
     }
@@ -204,6 +219,8 @@ fn compact(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<ReadOrWrite> {
         }
         return Some(ReadOrWrite::new(function, Datum::text(key_and_value), value));
     }
+    // The value begins inside the word, as in `Wx1`. It is read from the line, because it may
+    // continue after the word, as in `Wx1.5`.
     line.advance(verb.len() + key.len());
     Some(ReadOrWrite::new(function, Datum::text(key), line.open_value()?))
 }
@@ -223,7 +240,7 @@ fn result(line: &mut Cursor<'_>, function: Function) -> Option<Datum> {
     let mut ahead = *line;
     let is_reply = ahead.eat_arrow() || ahead.eat(&["returns ", "returned ", "返回"]);
     if function == Function::Read && ahead.rest.starts_with(":=") {
-        // `rx := 1` writes the key `rx`.
+        // An assignment is never a read: `rx := 1` writes the key `rx`, and does not read `x`.
         return None;
     }
     if !is_reply {
@@ -239,7 +256,8 @@ fn result(line: &mut Cursor<'_>, function: Function) -> Option<Datum> {
 
 /// Reads a verb and its index, if it has one: `write`, `W1`, `W_1`, `W_{1}`, `W^1` or `Wx`.
 fn verb_and_index(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<(Function, Option<String>)> {
-    // A name of the user's may itself have digits or underscores.
+    // A verb from `--map` may have digits or underscores, such as `put_2`. So the whole name before
+    // the bracket is tried first, before its end could be taken for an index.
     let mut ahead = *line;
     if let Some(function) = function_named(&ahead.name()?, mapping)
         && ahead.rest.starts_with(['(', '['])
@@ -264,7 +282,8 @@ fn verb_and_index(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<(Function,
         }
         return Some((function, Some(index.to_owned())));
     };
-    // A Chinese keyboard gives `——` for `_`, and `……` for `^`.
+    // The index may be a subscript or a superscript of LaTeX, with or without braces. A Chinese
+    // keyboard gives `——` for `_`, and `……` for `^`.
     line.eat(&["_", "——", "^", "……"]);
     let has_braces = line.eat(&["{"]);
     let index = line.advance(line.peek_word().len());
@@ -276,6 +295,9 @@ fn verb_and_index(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<(Function,
 }
 
 /// The function of a verb. The notation has only registers, so names such as `cas` are no verbs.
+///
+/// `mapping` has the user's names and the names that all formats share. It is asked first, so that
+/// the user can redefine a verb of the books, such as `load`.
 fn function_named(name: &str, mapping: &Mapping) -> Option<Function> {
     if let Some(known @ (Function::Read | Function::Write | Function::Ignore)) =
         mapping.lookup(name)

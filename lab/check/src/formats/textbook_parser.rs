@@ -70,6 +70,7 @@ impl<'a> Parser<'a> {
     /// Reads a line. Every part of it is understood or refused.
     pub(super) fn line(&mut self, mut line: Cursor<'a>) -> Result<(), ImportError> {
         let is_table_row = line.rest.starts_with('|');
+        // The process of the next operation. A line starts with the process of the heading above.
         let mut process = self.heading.clone();
         let mut has_label = false;
         let mut is_first_part = true;
@@ -85,19 +86,21 @@ impl<'a> Parser<'a> {
                 self.heading = None;
             } else if let Some(operation) = self.operation(&mut line) {
                 // Operations on both sides of `||` run in parallel, so they are not of one process.
-                // The second must name its own with a label or an index. In a table, `||` is only
-                // an empty cell.
+                // The second therefore needs an index, or a label after the `||`. In a table, `||`
+                // is only an empty cell.
                 let is_parallel = filler.contains("||") && !is_table_row;
                 if is_parallel && operation.index.is_none() {
                     return Err(at.expected(EXPECTED_PROCESS));
                 }
-                // A label with an operation after it is not a heading.
+                // A label with an operation after it is not a heading, and holds only for its own
+                // line. A later line without a label is then refused instead of guessed.
                 if has_label {
                     self.heading = None;
                 }
                 self.add(at, process.as_deref(), operation, &mut line)?;
             } else if let Some(label) = self.label(&mut line, is_first_part, filler) {
                 process = Some(label);
+                // The label is a heading unless an operation follows in this line.
                 self.heading.clone_from(&process);
                 has_label = true;
             } else {
@@ -168,21 +171,8 @@ impl<'a> Parser<'a> {
         }
         let mut ahead = *line;
         let words = label_words(&mut ahead)?;
-        // A label of several words must not swallow a mistyped operation before the real label, as
-        // in `P1: wx P2: r(x,0)`. So it is accepted only at the start of the line, after a
-        // semicolon or a bar, or if it begins with a word such as `client`. After a semicolon or a
-        // bar, a first word with a digit is still more likely a mistyped operation.
-        if let [first_word, _, ..] = &words[..] {
-            let follows_separator =
-                filler.contains([';', '|']) && !first_word.contains(char::is_numeric);
-            let is_plausible = is_first_part
-                || follows_separator
-                || PROCESS_WORDS.contains(&first_word.to_lowercase().as_str());
-            // Even a plausible label must not contain an operation, as `note Wx1 P2:` does. That
-            // write would silently be missing from the history.
-            if !is_plausible || words.iter().any(|word| is_compact_operation(word)) {
-                return None;
-            }
+        if !is_plausible_label(&words, is_first_part, filler) {
+            return None;
         }
         *line = ahead;
         Some(words.join(" "))
@@ -222,12 +212,14 @@ impl<'a> Parser<'a> {
         ahead.eat(&["values", "value", "state"]);
         let has_colon = ahead.eat(&[":", "=", ","]);
         let at_values = ahead;
-        // These words may also begin a label, as in `init: w(x,0)` or `initial writer: w(x,0)`.
-        // Of the bare words, only `init` passes for the name of a process.
+        // The keyword may also begin the name of a process.
         let is_process = if has_colon {
+            // `init: w(x,0)` is a process, because an operation follows, while `init: 0` is a
+            // declaration. The other keywords always declare, so `initial: w(x,0)` is an error.
             let mut probe = at_values;
             keyword == "init" && ReadOrWrite::parse(&mut probe, self.mapping).is_some()
         } else {
+            // A colon after further words ends a label, as in `initial writer: w(x,0)`.
             let mut probe = at;
             label_words(&mut probe).is_some()
         };
@@ -240,7 +232,7 @@ impl<'a> Parser<'a> {
         match &mut self.initial {
             // A history has one initial value for all keys.
             Some(earlier) if earlier.value != value => return Err(at.expected(EXPECTED_INITIAL)),
-            // A declaration without keys covers them all.
+            // If either declaration is for all keys, so are both together: the list stays empty.
             Some(earlier) if earlier.keys.is_empty() || keys.is_empty() => earlier.keys.clear(),
             Some(earlier) => earlier.keys.extend(keys),
             None => self.initial = Some(Initial { at, value, keys }),
@@ -250,13 +242,35 @@ impl<'a> Parser<'a> {
     }
 }
 
+/// Whether the words before a colon are all the name of a process. `filler` is the filler before
+/// them.
+///
+/// A label of several words could swallow a mistyped operation. In `P1: wx P2: r(x,0)`, the `wx`
+/// must be an error, and not a part of the name `wx P2`. So such a label needs some sign that it
+/// begins at its first word.
+fn is_plausible_label(words: &[String], is_first_part: bool, filler: &str) -> bool {
+    // A single word swallows nothing.
+    let [first_word, _, ..] = words else { return true };
+    // The write in `note Wx1 P2:` would silently be missing from the history.
+    if words.iter().any(|word| is_compact_operation(word)) {
+        return false;
+    }
+    if is_first_part || PROCESS_WORDS.contains(&first_word.to_lowercase().as_str()) {
+        return true;
+    }
+    // A semicolon or a bar usually separates two processes. Even there, a first word with a digit,
+    // such as `Qx2`, is more likely a mistyped operation.
+    filler.contains([';', '|']) && !first_word.contains(char::is_numeric)
+}
+
 /// Reads `0`, `x = y = 0` or `x = 0, y = 0`, and returns the keys and their common value. `None` if
-/// the values differ.
+/// a value is missing, or if the values differ.
 fn initial_values(line: &mut Cursor<'_>) -> Option<(Vec<Datum>, Datum)> {
     let mut keys = Vec::new();
     let mut first_value = None;
     loop {
         let datum = line.datum()?;
+        // Whatever stands before an equals sign is a key. Anything else is a value.
         if line.eat(&[":=", "="]) {
             keys.push(datum);
             continue;
@@ -279,6 +293,7 @@ fn initial_values(line: &mut Cursor<'_>) -> Option<(Vec<Datum>, Datum)> {
 pub(super) fn label_words(line: &mut Cursor<'_>) -> Option<Vec<String>> {
     let mut words = Vec::new();
     while let Some(mut word) = line.name() {
+        // The subscript of `P_{1}` is joined to its name, which gives `P_1`.
         if line.eat(&["{"]) {
             word += &line.name()?;
             if !line.eat(&["}"]) {
@@ -287,6 +302,7 @@ pub(super) fn label_words(line: &mut Cursor<'_>) -> Option<Vec<String>> {
         }
         words.push(word);
     }
+    // This is the closing markup. The opening markup has been skipped as filler.
     while line.eat(&["*", "`", "$"]) {}
     if words.is_empty() || !eat_colon(line) {
         return None;
@@ -300,7 +316,7 @@ fn eat_colon(line: &mut Cursor<'_>) -> bool {
 }
 
 /// Whether the line has no part of the history: it is a comment, the fence of a code block, or the
-/// axis of time.
+/// axis of time, such as `time ------->`.
 pub(super) fn is_decoration(mut line: Cursor<'_>) -> bool {
     // A Chinese keyboard gives this mark for the slashes of a comment.
     if line.rest.starts_with("、、") {
@@ -310,7 +326,8 @@ pub(super) fn is_decoration(mut line: Cursor<'_>) -> bool {
     line.skip_filler();
     let word = line.peek_word();
     let is_caption = ["time", "t", "时间"].contains(&word.to_lowercase().as_str());
-    // A fence may name a language, but an operation in its place must not be lost.
+    // The word after a fence usually names a language, such as `text`. If it is an operation, such
+    // as `Wx1`, it must not be skipped.
     let is_language = is_fence && !is_compact_operation(word);
     if is_caption || is_language {
         line.advance(word.len());

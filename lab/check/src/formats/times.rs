@@ -5,8 +5,10 @@
 //! and 1.5 become 1,000,000,000 and 1,500,000,000, so seconds become nanoseconds.
 //!
 //! Decimals are converted exactly, because a float cannot hold a Unix time in nanoseconds. Digits
-//! below one tick are dropped. That can only make two operations concurrent, and so never causes a
-//! false violation.
+//! below one tick are dropped. That can make two times equal, but never reverses their order.
+//! Operations with equal times count as concurrent, so this never causes a false violation.
+//!
+//! A *form* is a parsed JSON or EDN value.
 
 use super::form::{Form, Kind, Malformed};
 use crate::history::{NEVER, Time};
@@ -15,8 +17,8 @@ use crate::history::{NEVER, Time};
 /// input has seconds.
 const PLACES: u32 = 9;
 
-/// The digits of a fraction that are parsed. With more, the whole part might not fit into the 38
-/// digits of an `i128` beside them.
+/// How many digits of a fraction are parsed. The whole part and the fraction share one `i128` of 38
+/// digits, and the whole part of a 64-bit time needs up to 19 of them.
 const FRACTION_DIGITS: usize = 18;
 
 /// The exponent of the largest power of ten in an `i128`.
@@ -39,7 +41,8 @@ impl TimeScale {
         }
         // A time that is no number sets no scale. `ticks` reports it as an error.
         let decimal = Decimal::parse(time)?;
-        // The scale is set only once, so leave room for later times that are twice as large.
+        // Keep as many places as fit into 64 bits. The scale is set only once, so leave room for
+        // later times that are twice as large. If not even the whole part fits, no scale is set.
         let fits =
             |places| decimal.ticks(places).is_some_and(|ticks| ticks.checked_mul(2).is_some());
         let places = (0..=PLACES).rev().find(|&places| fits(places))?;
@@ -65,8 +68,9 @@ impl TimeScale {
     }
 }
 
-/// Multiplies a time that was read before the scale was set. [`NEVER`] marks an unknown outcome, so
-/// it stays, and no other time may become it.
+/// Multiplies a time that was read before the scale was set. [`NEVER`], the largest time, marks an
+/// unknown outcome, so it stays. A time that overflows stops just below it, so that a completed
+/// operation does not look like one without a reply.
 pub(super) fn scale(time: &mut Time, factor: i64) {
     if *time != NEVER {
         *time = time.saturating_mul(factor).min(NEVER - 1);
@@ -83,7 +87,8 @@ impl Decimal {
     /// Parses `1.5`, `2e-05` or EDN's `1.5M`, with or without quotes.
     fn parse(form: &Form<'_>) -> Option<Decimal> {
         let text = match &form.kind {
-            // EDN marks exact decimals with `M`, and big integers with `N`.
+            // `Other` has the text of a number that is no `i64`. EDN marks exact decimals with `M`,
+            // and big integers with `N`.
             Kind::Other(text) => text.trim_end_matches(['M', 'N']),
             Kind::Text(text) => text.trim(),
             _ => return None,
@@ -93,10 +98,13 @@ impl Decimal {
             None => (text, 0),
         };
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+        // The fraction is checked before it is cut, so that other text at its end is not dropped
+        // unnoticed, and the cut cannot split a character.
         if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
         }
         let fraction = &fraction[..fraction.len().min(FRACTION_DIGITS)];
+        // Without its point, 1.25 is 125 * 10^-2.
         let digits = format!("{whole}{fraction}").parse().ok()?;
         Some(Decimal { digits, exponent: i64::from(exponent) - fraction.len() as i64 })
     }

@@ -1,8 +1,9 @@
 //! Parses the `value` field of an operation, as far as its function alone decides the meaning.
 //!
-//! The value of a transaction, a bank transfer or an operation on a log has only one possible
-//! structure. It is parsed here, while an error can still name its column. Every other value stays
-//! a plain [`RawValue`] until [`super::interpretation`] has seen the whole history.
+//! The value of a transaction, a bank transfer or an operation on a Kafka-style log has only one
+//! possible structure. It is parsed here, while an error can still name its column. Any other value
+//! may have several meanings: `[7 1]` can be a pair, or the value 1 of the key 7. It stays a plain
+//! [`RawValue`] until [`super::interpretation`] has seen the whole history.
 //!
 //! The *function* is what the operation does, such as `read`. A *form* is a parsed JSON or EDN
 //! value. The *survey* collects the evidence from which the model of the history is inferred.
@@ -15,7 +16,8 @@ use super::{accesses, logs};
 use crate::builder::Builder;
 use crate::history::{Transfer, Value};
 
-/// Parses the value of an operation. `text` is the text that `value` was parsed from.
+/// Parses the value of an operation. `text` is the text that `value` was parsed from, which alone
+/// tells an EDN set from a list. `mapping` has the user's own names for functions.
 pub(super) fn parse(
     builder: &mut Builder,
     survey: &mut Survey,
@@ -30,7 +32,8 @@ pub(super) fn parse(
     }
     let is_on_log = match function {
         Function::Send => true,
-        // Queues have `poll` too, and databases have `txn`, so only the value shows a log.
+        // A `poll` is read as `Dequeue`, because queues use that name too, and `txn` is also used
+        // by databases. Only a value of *steps*, such as `[[:poll {..}]]`, shows that it is a log.
         Function::Dequeue | Function::Txn => logs::is_steps(value),
         _ => false,
     };
@@ -44,7 +47,8 @@ pub(super) fn parse(
             Ok(RawValue::Accesses(accesses))
         }
         Function::Transfer => Ok(RawValue::Transfer(Box::new(transfer(builder, value)?))),
-        // Both `[expected new]` and `[key [expected new]]` have two members.
+        // Whether a compare-and-set is `[expected new]` or `[key [expected new]]` is not yet known.
+        // Both have two members, so any other value can be refused now, with its column.
         Function::Cas if value.seq().is_none_or(|members| members.len() != 2) => {
             Err(value.expected("two values [expected new] for cas"))
         }
@@ -56,8 +60,8 @@ pub(super) fn parse(
 fn transfer(builder: &mut Builder, map: &Form<'_>) -> Result<Transfer, Malformed> {
     let field = |name| map.get(name).ok_or_else(|| map.expected("{from, to, amount} for transfer"));
     let amount = field("amount")?.int().ok_or_else(|| map.expected("a whole number as amount"))?;
-    // A read in JSON can name the account 7 only as the string "7". `key_name` makes both spellings
-    // the same key.
+    // A read returns a map from accounts to balances, and in JSON the keys of a map are strings. So
+    // the account 7 of a transfer is "7" in a read. `key_name` makes both spellings the same key.
     let from = key_name(datum(field("from")?));
     let to = key_name(datum(field("to")?));
     Ok(Transfer { from: builder.key(from), to: builder.key(to), amount })

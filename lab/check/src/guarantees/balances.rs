@@ -23,7 +23,8 @@ pub(super) fn constant_total(history: &History, declared: Option<i64>) -> Verdic
     verdict(history, unexpected_total(history, declared))
 }
 
-/// Like [`constant_total`], and no balance may be negative.
+/// Like [`constant_total`], and no balance may be negative. The two are separate guarantees, so
+/// that a bank that allows overdrafts can still be checked.
 pub(super) fn invariants(history: &History, declared: Option<i64>) -> Verdict {
     verdict(history, unexpected_total(history, declared).or_else(|| negative_balance(history)))
 }
@@ -64,7 +65,8 @@ fn unexpected_total(history: &History, declared: Option<i64>) -> Option<Evidence
     Some(evidence([read], reason))
 }
 
-/// The total that one read saw.
+/// The total that one read saw. The order of the fields matters: sorting groups equal sums, and
+/// puts the earliest read first in each group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Total {
     sum: i128,
@@ -72,7 +74,8 @@ struct Total {
     read: u32,
 }
 
-/// The first read whose total differs from the inferred one, together with a read of that one.
+/// The first read whose total differs from the inferred total, together with a read of the inferred
+/// total. `None` if all reads agree, or if there is no read.
 pub(crate) fn wrong_total(history: &History) -> Option<Evidence> {
     let mut totals: Vec<Total> =
         reads(history).map(|(read, balances)| Total { sum: sum(balances), read }).collect();
@@ -92,11 +95,14 @@ pub(crate) fn wrong_total(history: &History) -> Option<Evidence> {
 
 /// The first read of the total that the bank was most likely meant to have. `totals` is sorted.
 ///
-/// A lost update changes the total permanently, so most reads may have the wrong one. So the total
-/// with the most reads before the first transfer wins; only a shared clock can show which reads
-/// those are. A tie goes to the total with the most reads overall, and then to the total that was
-/// read first.
+/// A simple majority would mislead: a lost update changes the total permanently, so most reads may
+/// have the wrong total. The totals are therefore ranked by:
+/// 1. their reads that completed before the first transfer was invoked, when the bank was still
+///    untouched. Without a shared clock or without a transfer, no read counts here;
+/// 2. the number of all their reads;
+/// 3. which total was read first.
 fn inferred_total(history: &History, totals: &[Total]) -> Option<Total> {
+    // The operations are sorted by invocation, so no other transfer began earlier.
     let first_transfer =
         history.operations.iter().find(|operation| matches!(operation.call, Call::Transfer(_)));
     let is_before_transfers = |total: &&Total| {

@@ -17,10 +17,11 @@ use crate::verdict::{Evidence, Finding, Level, Verdict};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Guarantee {
-    /// Transactions: no cycle of overwrites (Adya's PL-1: no G0). Read committed implies it.
+    /// Transactions: no cycle in which each transaction overwrites a write of the previous one.
+    /// Adya calls that anomaly G0, and this level PL-1. Read committed implies it.
     ReadUncommitted,
-    /// Sets: the last read of the history contains every element that was known before it (Jepsen's
-    /// `set-full`).
+    /// Sets: the last read contains every element whose add was acknowledged, or that some read had
+    /// returned, before that last read began (Jepsen's `set-full`).
     NoLostAdds,
     /// ID generators: no ID is returned twice.
     UniqueIds,
@@ -35,7 +36,7 @@ pub enum Guarantee {
     /// Banks: the total is constant and no read has a negative balance (Jepsen's `bank`).
     Bank,
     /// Transactions: snapshot isolation, in which each snapshot contains the earlier transactions
-    /// of its process. An assessment has it only after
+    /// of its process. It needs a search of its own, so an assessment has it only after
     /// [`include`](crate::assessment::Assessment::include).
     StrongSessionSnapshotIsolation,
 }
@@ -119,7 +120,8 @@ impl GuaranteeFinding {
         GuaranteeFinding { guarantee, verdict, algorithm, elapsed }
     }
 
-    /// The same verdict as a finding on a level that depends on this guarantee.
+    /// Copies the verdict into a finding on a consistency level that requires this guarantee. For
+    /// example, a log that violates the Kafka invariants is not linearizable, for the same reason.
     pub(crate) fn as_finding(&self, level: Level) -> Finding {
         Finding {
             level,
@@ -137,7 +139,9 @@ impl GuaranteeFinding {
     }
 }
 
-/// The text for a violation: `heading`, the reason, and one line for each operation.
+/// The text for a violation: `heading`, the reason, and one line for each operation of the
+/// evidence. That line has the operation's ID and line number, by which the user finds it in the
+/// input.
 pub(crate) fn describe(history: &History, heading: &str, evidence: &Evidence) -> String {
     let mut out = format!("{heading}: {}.\n", evidence.reason);
     let shown = evidence.operations.len();

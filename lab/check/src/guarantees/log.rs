@@ -10,9 +10,12 @@
 //!   `assign`;
 //! - an acknowledged message is polled if a later one is.
 //!
-//! A poll need not return the newest messages. With that specification a log is linearizable if, in
-//! addition, its offsets agree with real time. Whether all messages arrive in the end is a separate
-//! guarantee. This module forms the verdicts; `offsets` checks the rules.
+//! A poll need not return the newest messages, so a stale poll violates nothing. A log is therefore
+//! linearizable if it has these invariants and its offsets agree with real time: no reply shows an
+//! offset before its send, or the send of a lower offset, was invoked.
+//!
+//! Whether all messages arrive in the end is a separate guarantee. This module forms the verdicts;
+//! `offsets` checks the rules.
 
 use super::finding::GuaranteeFinding;
 use super::offsets::OffsetIndex;
@@ -26,7 +29,10 @@ use crate::verdict::{Evidence, Exhausted, Finding, Level, Limit, Verdict};
 /// The part of a log workload's recording that a [`History`] cannot hold.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Log {
+    /// A history has no offsets, so each message is stored together with its offset as one value,
+    /// a *record*. This table takes the records apart again.
     records: Records,
+    /// The `assign` and `subscribe` operations, which the importer has moved out of the history.
     pub(crate) assignments: Vec<Assignment>,
     /// Whether consumers `subscribe`, which leaves the choice of their keys to the system. It may
     /// then *rebalance*: move a consumer to another offset between any two polls.
@@ -43,7 +49,7 @@ impl Log {
         self.records.intern(builder, offset, message)
     }
 
-    /// Fails if an offset has two messages.
+    /// Collects what the replies say about each offset. Fails if an offset has two messages.
     fn index<'a>(&'a self, history: &'a History) -> Result<OffsetIndex<'a>, Evidence> {
         OffsetIndex::of(history, &self.records, &self.assignments, self.rebalances)
     }
@@ -60,15 +66,15 @@ impl Log {
         let index = self.index(history)?;
         index.check_messages_were_sent()?;
         index.check_offsets_increase()?;
-        index.check_no_message_was_passed()
+        index.check_no_message_was_lost()
     }
 
     /// Whether every acknowledged message was polled. A test may simply have stopped too early, so
     /// an unpolled message alone gives an unknown verdict. It is a violation only if a consumer's
     /// last poll, after all sends, found nothing more for that key.
     pub(crate) fn delivered(&self, history: &History) -> Verdict {
-        // An offset has two messages. `check` reports that violation, and here it leaves open which
-        // of the messages were polled.
+        // The index fails if an offset has two messages. `check` reports that violation. Delivery
+        // is tracked by offset, so it cannot be judged in such a log.
         let Ok(index) = self.index(history) else {
             return unknown(Limit::Unsupported, "the offsets are ambiguous");
         };
@@ -100,8 +106,8 @@ impl Log {
         if finding.verdict.decided() != Some(true) {
             return finding;
         }
-        // Transactions are tested last. They keep a log from passing, but a violation on one key
-        // counts with or without them.
+        // A log with transactions cannot be shown to be linearizable, since their atomicity is not
+        // checked. It can still be refuted on a single key, so real time is checked first.
         if history.clock == Clock::PerProcess {
             finding.verdict = unknown(Limit::NoSharedClock, "the history records no real time");
         } else if let Err(evidence) = self.index(history).and_then(|index| index.check_real_time())
@@ -119,9 +125,11 @@ fn unknown(limit: Limit, progress: impl Into<String>) -> Verdict {
     Verdict::Unknown(Exhausted { limit, progress: progress.into() })
 }
 
-/// Whether some operation combines a send with another access. It would have to take effect at one
-/// instant on all its keys, but the rules look at each key alone. A poll of several keys needs no
-/// such instant, because it need not return the newest messages.
+/// Whether some operation combines a send with another send or a poll. It would have to take effect
+/// at one instant on all its keys, but the rules look at each key alone. A poll of several keys
+/// needs no such instant, because it need not return the newest messages.
+///
+/// Each send, and each key of a poll, is stored as one *access*. The access of a send is an append.
 fn has_transactions(history: &History) -> bool {
     (0..history.operations.len() as u32).any(|position| {
         let accesses = history.accesses(position);

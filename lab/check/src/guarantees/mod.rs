@@ -19,12 +19,16 @@ use crate::recording::{Recording, Workload};
 use crate::verdict::Verdict;
 
 /// Judges the invariants of a recording's workload. Guarantees that may follow from a level, such
-/// as read uncommitted, are left to the caller, which has the verdicts on the levels.
+/// as read uncommitted and a set's "no lost adds", are left to the caller, which has the verdicts
+/// on the levels.
 pub(crate) fn check(recording: &Recording, budget: &Budget<'_>) -> Vec<GuaranteeFinding> {
     let history = &recording.history;
+    // `algorithm` is the name under which the report lists the check.
     let run = |guarantee, algorithm, check: &dyn Fn(&History) -> Verdict| {
         GuaranteeFinding::of(guarantee, algorithm, history, budget, check)
     };
+    // Logs, echoes and unique IDs are stored as the operations of other models, so only the
+    // workload identifies them. A bank has a model of its own.
     match (&recording.workload, history.model) {
         (Workload::Log(log), _) => vec![
             run(Guarantee::Kafka, "offsets", &|history| log.check(history)),
@@ -35,6 +39,8 @@ pub(crate) fn check(recording: &Recording, budget: &Budget<'_>) -> Vec<Guarantee
             vec![run(Guarantee::UniqueIds, "replies", &replies::unique_ids)]
         }
         (_, ModelKind::Bank) => {
+            // `recording.total` is the total that the user declared, if any. The constant total is
+            // also judged alone, for banks that allow negative balances.
             let constant_total = |bank: &History| balances::constant_total(bank, recording.total);
             let invariants = |bank: &History| balances::invariants(bank, recording.total);
             vec![

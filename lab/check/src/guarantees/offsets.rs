@@ -11,7 +11,9 @@
 //! Offsets may be sparse, so a gap alone proves nothing. A consumer that polls offset 3 and then 5
 //! has skipped a message only if some other reply shows one at offset 4.
 //!
-//! Operations are named by their positions in the history.
+//! Operations are named by their positions in the history, which is sorted by invocation. Each is
+//! stored as a transaction on lists. Its *accesses* are an append for each send, and a read for
+//! each key that a poll returned.
 
 use std::collections::BTreeMap;
 
@@ -30,10 +32,12 @@ type Map<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;
 
 /// All that is known of one offset.
 struct Slot {
-    /// The send that was acknowledged with this offset, or else the first poll.
+    /// The observation that stands for this offset in evidence: the send that was acknowledged with
+    /// it, or the first poll if no send was, as after a timeout.
     source: Observation,
-    /// The observation whose operation completed first.
+    /// The observation whose operation completed first. By then the message was in the log.
     earliest: Observation,
+    /// The first poll that returned this offset; `None` if only its send shows it.
     first_poll: Option<Observation>,
 }
 
@@ -112,7 +116,8 @@ impl<'a> OffsetIndex<'a> {
         sends.filter(|&send| self.operation(send).outcome != Outcome::Failed)
     }
 
-    /// The assignments of an operation's process before that operation.
+    /// The assignments of an operation's process before that operation. Assignments have no
+    /// positions in the history, so they are compared by time.
     fn assignments_before(&self, position: u32) -> &[&'a Assignment] {
         let operation = self.operation(position);
         let Some(all) = self.assignments.get(&operation.process) else { return &[] };
@@ -149,14 +154,16 @@ impl<'a> OffsetIndex<'a> {
             let (first, sends_left) = messages
                 .entry((seen.key, seen.message))
                 .or_insert_with(|| (seen, self.possible_sends(seen).count()));
-            // If no send is left even for the message's first offset, it was never sent.
             if *sends_left > 0 {
                 *sends_left -= 1;
-            } else if first.offset != seen.offset {
-                return Err(self.violation(*first, ", and ", seen, "duplicate message"));
-            } else {
+                continue;
+            }
+            // If no send is left even for the message's first offset, it was never sent. Otherwise
+            // its lower offsets have used up its sends.
+            if first.offset == seen.offset {
                 return Err(self.never_sent(seen));
             }
+            return Err(self.violation(*first, ", and ", seen, "duplicate message"));
         }
         Ok(())
     }
@@ -185,11 +192,12 @@ impl<'a> OffsetIndex<'a> {
         let mut last: Map<(Process, Key, bool), (Observation, usize)> = Map::default();
         for (access_number, (position, access)) in answered_accesses(self.history).enumerate() {
             let process = self.operation(position).process;
-            // Rebalances are not recorded, so if they can occur, each access is an epoch of its
-            // own. Otherwise the epoch is the number of moves that the process may have made.
             let epoch = if self.rebalances {
+                // Rebalances are not recorded, so one may precede any poll. Each access is an epoch
+                // of its own, and only the messages that one poll returned for a key are compared.
                 access_number
             } else {
+                // The epoch is the number of moves that the process may have made so far.
                 let unrecorded = unrecorded.get(&process).map_or(&[][..], Vec::as_slice);
                 let unrecorded_before = unrecorded.partition_point(|&other| other < position);
                 self.assignments_before(position).len() + unrecorded_before
@@ -217,7 +225,7 @@ impl<'a> OffsetIndex<'a> {
                 "the offsets do not increase",
             ));
         }
-        // Other producers may send in between.
+        // A gap between two sends of a process skips nothing: others may have sent in between.
         if seen.is_send {
             return Ok(());
         }
@@ -235,7 +243,7 @@ impl<'a> OffsetIndex<'a> {
     /// An acknowledged message is lost if no poll returned it, but some poll returned a later
     /// message of its key. Messages at the end of a log are not lost: they may just not have been
     /// polled yet.
-    pub(super) fn check_no_message_was_passed(&self) -> Result<(), Evidence> {
+    pub(super) fn check_no_message_was_lost(&self) -> Result<(), Evidence> {
         for slots in &self.slots {
             // An offset that no poll returned is known from its acknowledged send. The lowest such
             // offset suffices: a poll beyond any other is beyond this one too.
@@ -272,10 +280,13 @@ impl<'a> OffsetIndex<'a> {
             if !has_result(self.operation(poll)) {
                 continue;
             }
-            // A consumer that was assigned earlier may just have stopped before the last sends.
-            // This also rules out that `poll` is a send, since no send follows such an assignment.
+            // Only an assignment tells which keys a poll has found empty.
             let Some(assignment) = self.assignments_before(poll).last() else { continue };
-            if end_of_sends.is_some_and(|end| assignment.invoked <= end) {
+            // A consumer that was assigned earlier may just have stopped before the last sends.
+            // This test also skips a process whose last operation is a send and not a poll, because
+            // its assignment precedes that send.
+            let is_assigned_after_sends = end_of_sends.is_none_or(|end| assignment.invoked > end);
+            if !is_assigned_after_sends {
                 continue;
             }
             let mut returned: HashSet<Key, foldhash::fast::FixedState> = HashSet::default();
@@ -289,8 +300,8 @@ impl<'a> OffsetIndex<'a> {
         final_polls
     }
 
-    /// The time of the last event of any send. A send that timed out never completes, so its
-    /// invocation counts.
+    /// The time of the last event of any send, or `None` without sends. A send that timed out never
+    /// completes, and no poll could come after it, so its invocation counts.
     fn end_of_sends(&self) -> Option<Time> {
         let sends = self.sends.values().flatten().map(|&send| self.operation(send));
         sends.map(|send| if send.is_unknown() { send.invoked } else { send.completed }).max()
@@ -300,9 +311,9 @@ impl<'a> OffsetIndex<'a> {
     /// linearizable log, all of those sends have taken effect by then.
     pub(super) fn check_real_time(&self) -> Result<(), Evidence> {
         for slots in &self.slots {
-            // Among the sends of the offsets so far, the one that was invoked last, with the
-            // observation of its offset. Positions are in the order of invocation, so that send has
-            // the highest position.
+            // Of the sends of this and all lower offsets, only the one that was invoked last needs
+            // a test: a reply that precedes any of them precedes that one too. `latest` has its
+            // position, which is the highest, and the observation of its offset.
             let mut latest: Option<(u32, Observation)> = None;
             for slot in slots.values() {
                 if let Some(send) = self.send_of(slot)
@@ -330,7 +341,8 @@ impl<'a> OffsetIndex<'a> {
         self.possible_sends(slot.source).next()
     }
 
-    /// The evidence that `early` was reported before `send` was invoked, whose message is `sent`.
+    /// The evidence that `early` was reported before the operation `send` was invoked. `sent` is
+    /// the observation that shows the message and the offset of that send.
     fn reported_too_early(&self, early: Observation, send: u32, sent: Observation) -> Evidence {
         let reason = format!(
             "{} before {} began to send {}, which is at offset {}",

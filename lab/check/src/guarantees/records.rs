@@ -2,9 +2,13 @@
 //! appends a message and returns its offset, and a *poll* returns the next messages. `log` has the
 //! guarantees.
 //!
-//! A history knows lists, but not offsets. So a message together with its offset is interned as one
-//! value, a *record*. A send is a transaction whose call appends the message, and whose reply
-//! appends the record. A poll is a transaction that reads a list of records for each key.
+//! A history has transactions on lists, but no offsets. So a message together with its offset is
+//! stored as one value, a *record*, such as `[3 "a"]` for the message "a" at offset 3.
+//!
+//! - A send is a transaction with one *access*, an append. Its call appends the bare message,
+//!   because the offset is not yet known. Its reply appends the record.
+//! - A poll is a transaction whose reply has one access for each key, which reads a list of
+//!   records.
 
 use crate::builder::Builder;
 use crate::explain::words::quoted;
@@ -17,10 +21,13 @@ type Map<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;
 pub(super) struct Records {
     /// The offset and the message of each record.
     contents: Map<Value, (i64, Value)>,
+    /// The reverse of `contents`. Many polls return the same record, and this table saves
+    /// formatting its text each time.
     by_content: Map<(i64, Value), Value>,
 }
 
 /// An `assign` operation: a process chooses the keys that it polls, and may start at any offset.
+/// Assignments are kept outside the history, so their time places them among the polls.
 #[derive(Clone, Debug)]
 pub(crate) struct Assignment {
     pub(crate) process: Process,
@@ -36,6 +43,7 @@ pub(super) struct Observation {
     pub(super) key: Key,
     pub(super) offset: i64,
     pub(super) message: Value,
+    /// Whether a send reported it. Otherwise a poll did.
     pub(super) is_send: bool,
 }
 
@@ -50,8 +58,9 @@ impl Records {
         })
     }
 
-    /// The messages that one access of an operation reports, in its order. A value that is no
-    /// record has no known offset, and is skipped.
+    /// The messages that one access of an operation reports, in its order. `operation` is the
+    /// position of that operation in the history. A value that is no record, such as the bare
+    /// message of a call, has no known offset and is skipped.
     pub(super) fn observations<'a>(
         &'a self,
         operation: u32,
@@ -62,6 +71,7 @@ impl Records {
         let values: &[Value] = match &access.kind {
             AccessKind::Append(value) => std::slice::from_ref(value),
             AccessKind::ReadList(Some(values)) => values,
+            // A read without a result reports nothing, and a log has no accesses to registers.
             _ => &[],
         };
         values.iter().filter_map(move |value| {

@@ -1,8 +1,9 @@
 //! Maelstrom's unique-ID and echo workloads, whose replies are checked in one pass, without an
-//! order of operations.
+//! order of operations. An ID generator must never return an ID twice, and an echo service must
+//! return the value that it is sent.
 //!
-//! A history has no calls of their own for these. Generating an ID is stored as adding it to a set.
-//! An echo request is stored as a write, whose reply is the value that came back.
+//! `Call` has no variants for these workloads. Generating an ID is stored as adding it to a set. An
+//! echo request is stored as a write, whose reply is the value that came back.
 //!
 //! Evidence is marked as `sufficient` if a history of only its operations would be a violation too.
 //! A missing echo is not marked. Its evidence is one request that did not succeed, and a history of
@@ -22,7 +23,7 @@ pub(super) fn unique_ids(history: &History) -> Verdict {
     let mut generated_at: HashMap<(Key, Value), u32, foldhash::fast::FixedState> =
         HashMap::default();
     for (position, operation) in (0u32..).zip(&history.operations) {
-        // An ID that no client received may be given out again.
+        // Only successful requests count. An ID that no client received may be given out again.
         if operation.is_ok()
             && let Call::Add(id) = operation.call
             && let Some(first) = generated_at.insert((operation.key, id), position)
@@ -45,7 +46,8 @@ fn duplicate_id(history: &History, id: Value, first: u32, second: u32) -> Eviden
     Evidence { sufficient: true, ..evidence([first, second], reason) }
 }
 
-/// Whether every echo request was answered with its own value. Maelstrom requires an answer, too.
+/// Whether every echo request was answered with its own value. A request that failed or timed out
+/// is a violation too, as it is in Maelstrom's own checker.
 pub(super) fn echo(history: &History) -> Verdict {
     match wrong_echo(history).or_else(|| missing_echo(history)) {
         Some(evidence) => Verdict::Violated(evidence),
@@ -56,8 +58,9 @@ pub(super) fn echo(history: &History) -> Verdict {
 /// An echo service has no state, so it is linearizable if each reply is right. Unlike [`echo`],
 /// linearizability allows a request to fail or to time out.
 pub(crate) fn echo_linearizable(history: &History) -> Finding {
-    // A service that never answers has no wrong reply, but must not pass. For `echo` and
-    // `unique_ids`, `GuaranteeFinding::of` applies this rule.
+    // A service that never answers has no wrong reply, but must not pass, so its verdict is
+    // unknown. `echo` and `unique_ids` lack this test only because `GuaranteeFinding::of` makes it
+    // for them.
     let verdict = if let Some(unknown) = without_success(history) {
         unknown
     } else if let Some(evidence) = wrong_echo(history) {
