@@ -10,9 +10,11 @@
 //! meaningless.
 //!
 //! A *raw* value still has the structure of its text. The *survey* has looked at all raw values of
-//! the history. The *workload* is the kind of test: operations of a model, a Kafka-style log, an
-//! echo service, or a generator of unique IDs. An *access* is one read, write or append inside a
-//! transaction.
+//! the history. The *model* is the kind of object under test, such as a register or a queue, and a
+//! *function* is what an operation does, such as `read`. The *workload* is the kind of test:
+//! operations of a model, a Kafka-style log, an echo service, or a generator of unique IDs. An
+//! *access* is one read, write or append inside a transaction. The `Builder` collects the history.
+//! It stores each key and each value once, and refers to it by a number (`Key`, `Value`).
 
 use super::error::Expected;
 use super::function::Function;
@@ -53,7 +55,8 @@ impl Interpretation {
         // anyway.
         let (workload, model) = match declared_model {
             None if survey.has_log_operations => {
-                // The server may move a subscriber to another offset, which the log's check allows.
+                // If consumers `subscribe`, the server may move them to other offsets. The log is
+                // told so, or its check would report such a jump as a violation.
                 let log = Log::new(survey.has(Function::Subscribe));
                 (Workload::Log(log), ModelKind::ListAppend)
             }
@@ -86,8 +89,9 @@ impl Interpretation {
     ) -> Result<(Key, Call), Expected> {
         self.check_function(function)?;
         match self.workload {
-            // The keys of a log are in its accesses, so `Key(0)` is a placeholder. The default key
-            // is not used, because the report would count it as another log.
+            // The keys of a log are in its accesses, so the operation's own key is a placeholder.
+            // `default_key` would add the key "register" to the history, and the report would count
+            // that key as another log.
             Workload::Log(_) => return Ok((Key(0), logs::call(builder, function, raw)?)),
             Workload::Echo => {
                 return Ok((default_key(builder), Call::Write(raw.into_value(builder))));
@@ -145,7 +149,9 @@ impl Interpretation {
         }
         match raw.split_pair() {
             Ok((name, value)) => Ok((self.key_named(builder, name), value)),
-            // A completion need not repeat the key of its invocation.
+            // A completion need not repeat the key of its invocation, and may be just nil. That nil
+            // is no result: a read of nil from the key 7 would be `[7 nil]`. An invocation gets
+            // here only if the user chose keyed values, and then has the default key.
             Err(raw) if raw.is_nil() => Ok((default_key(builder), RawValue::Nothing)),
             Err(_) => Err("a value [key value], as the others of this history are".into()),
         }
@@ -153,7 +159,8 @@ impl Interpretation {
 
     /// The value of a completion without its key, which the invocation has already given.
     fn strip_key(&mut self, builder: &mut Builder, raw: RawValue) -> Result<RawValue, Expected> {
-        // Any key will do here. Without one, the default key would be added to the history.
+        // The key is discarded. `Key(0)` is passed only so that `split_key` does not add the
+        // default key to a history whose operations all have a key field.
         let (_, value) = self.split_key(builder, Some(Key(0)), raw)?;
         Ok(value)
     }
@@ -247,8 +254,9 @@ impl Interpretation {
             }
             return Ok(accesses);
         }
-        // The accesses were not recognized by the parser. A `txn` gets here only with a value that
-        // has none, such as nil, and is refused.
+        // The parser finds accesses only under the function `txn`. Some tests call their
+        // transactions `read` and `write`, so those values are converted here. A `txn` gets here
+        // only with a value that has no accesses, such as nil, and `from_raw` refuses it.
         if self.values_are_accesses || function == Function::Txn {
             return accesses::from_raw(builder, raw);
         }
@@ -310,13 +318,16 @@ impl Interpretation {
         // The key matters only for a plain read, write or append, which has exactly one access.
         let key = called.first().map_or(Key(0), |access| access.key);
         let mut accesses = self.accesses_of(builder, function, key, returned)?;
+        // `[:r x nil]` was parsed as a read with an unknown result, which is right for an
+        // invocation. In a completion, the nil is the result, and must be checked.
         accesses::resolve_nil_reads(&mut accesses, self.model);
         Ok(accesses)
     }
 
-    /// The value in the completion of a register's write or compare-and-set, if it differs from the
-    /// value in the call. The store may have added a version to it, which makes it a *stamped*
-    /// value: see `super::stamped`.
+    /// The *stamped* value of a register's write or compare-and-set: the value in its completion,
+    /// if that differs from the value in its call. For example, the call writes `"red"`, and the
+    /// store adds a version: `{:text "red", :revision 7}`. Reads may then return that value, so
+    /// `super::stamped` needs it to match them with the write. `None` if there is no such value.
     pub(super) fn stamped_value(
         &self,
         builder: &mut Builder,
@@ -324,8 +335,8 @@ impl Interpretation {
         raw: &RawValue,
     ) -> Option<Value> {
         let (Call::Write(called) | Call::Cas { new: called, .. }) = *call else { return None };
-        // If the call has nil, the completion supplies the value itself, and `reply` handles that.
-        // `stamped` knows only plain registers. A versioned register has its versions in its model.
+        // A versioned register needs no stamps, because its model checks the versions itself. If
+        // the call has nil, the completion supplies the written value, and `reply` handles that.
         if self.model != ModelKind::Register || called == Value::NIL {
             return None;
         }
@@ -371,15 +382,16 @@ impl Interpretation {
         builder.close_open_calls();
         let history = builder.history_mut();
         history.model = self.model;
-        // Look for transactions whose reply has other accesses than their call. This must come
-        // before the conversion to registers, which would hide the difference. The reply of a log's
-        // poll has accesses that its call lacks by design, and the other workloads have no
-        // transactions.
+        // The checkers read only a transaction's reply, so a reply with other accesses than its
+        // call needs a warning. Look for one before the conversion to registers, which would hide
+        // the difference. The other workloads are exempt: the reply to a log's poll always has
+        // accesses that its call lacks, and the rest have no transactions.
         let mismatch = match self.workload {
             Workload::Model => doubts::mismatched_replies(history),
             _ => None,
         };
-        // More checkers understand plain registers than transactions.
+        // If every transaction has just one access, the history is converted to reads and writes of
+        // plain registers, which more checkers understand.
         let may_convert = !self.is_model_declared && self.model == ModelKind::TxnRegister;
         if may_convert && accesses::convert_to_registers(history) {
             self.workload = Workload::SingleAccess;
@@ -393,14 +405,18 @@ impl Interpretation {
         }
         match &mut self.workload {
             Workload::Log(log) => {
+                // `assign` and `subscribe` only choose the keys that a process polls. They were
+                // stored as transactions for the time being, and must not be checked as such.
                 logs::take_assignments(history, log);
-                // Every operation on a log has `Key(0)`, which must have a name.
+                // Every operation on a log has the placeholder `Key(0)`, which must have a name
+                // even if no operation named a log.
                 if history.keys.is_empty() {
                     default_key(&mut builder);
                 }
             }
             // An echo service has no state, and so no initial value.
             Workload::Echo => {}
+            // Some histories start with 0 instead of nil and do not say so. `choose` detects them.
             _ => initial::choose(&mut builder, plan.options.initial.as_ref(), declared_initial),
         }
 

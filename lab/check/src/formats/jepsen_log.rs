@@ -1,7 +1,8 @@
 //! Parses Jepsen's text log and its `history.txt`, which have one event in a line.
 //!
 //! An *event* is the invocation or the completion of an operation. It has four *cells*: process,
-//! type, function and value. What stands around them varies:
+//! type, function and value. They are written in EDN, Clojure's notation for data, in which a
+//! *keyword* such as `:ok` starts with a colon. What stands around the cells varies:
 //!
 //! | source | line |
 //! |---|---|
@@ -12,7 +13,8 @@
 //!
 //! So a line is searched for a type with a process before it and a function after it. All other
 //! lines are log messages, and are skipped. But a line that looks like a damaged event is refused,
-//! because losing an event could change the verdict. [`super::script`] builds the history.
+//! because losing an event could change the verdict. [`super::script`] collects the events, and
+//! builds the history.
 
 use std::io::{BufRead, Read};
 use std::ops::Range;
@@ -109,7 +111,8 @@ struct Cells {
 }
 
 impl Cells {
-    /// Finds the event in a line. Any colon may start its type, as the prefix has colons too.
+    /// Finds the event in a line. Every colon is tried as the start of the type, because the first
+    /// one may belong to the text before the event, such as the time `22:38:51`.
     fn find(line: &str) -> Option<Cells> {
         let mut colons = (0..line.len()).filter(|&at| line.as_bytes()[at] == b':');
         colons.find_map(|colon| Cells::with_type_at(line, colon))
@@ -127,9 +130,10 @@ impl Cells {
         let function = function_start..end_of_cell(bytes, function_start);
         let process = process_before(line, type_start)?;
 
-        // The value starts after the separators that follow the function. Quotes count as
-        // separators, but only the one that closes the function's cell may be skipped: any later
-        // quote opens the value.
+        // The *gap* is the run of separators between the function and the value. Quotes are
+        // separators too, and need care. In `":cas","[3 0]"`, the quote after `:cas` closes the
+        // function's cell, and is skipped. Any later quote opens the value, so the value starts
+        // there and not at the end of the gap.
         let is_function_quoted =
             bytes[..function.start].ends_with(b"\"") && bytes.get(function.end) == Some(&b'"');
         let gap_start = function.end + usize::from(is_function_quoted);
@@ -143,8 +147,9 @@ impl Cells {
     /// A text that starts with the value in EDN, without the quotes of a spreadsheet.
     fn value_text(&self, line: &str) -> String {
         let rest = line[self.value_start..].trim_end();
-        // A quote belongs to the spreadsheet if the line is from one, or if a collection follows
-        // it. Any other quote starts an EDN string, and is part of the value.
+        // A quote belongs to the spreadsheet if the line is from one. A spreadsheet that separates
+        // its cells with tabs looks like a log, so a quote before a collection, as in `"[3 0]"`,
+        // counts too. Any other quote starts an EDN string, and is part of the value.
         if let Some(quoted) = rest.strip_prefix('"')
             && (self.is_from_spreadsheet || quoted.starts_with(COLLECTION_STARTS))
         {
@@ -158,6 +163,7 @@ impl Cells {
     }
 }
 
+/// Whether a byte may stand between two cells, in a log, a spreadsheet or a table with bars.
 fn is_separator(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b',' | b';' | b'"' | b'|')
 }
@@ -185,13 +191,15 @@ fn process_before(line: &str, type_start: usize) -> Option<Range<usize>> {
     if process.starts_with(|first: char| first.is_ascii_digit()) || process == NEMESIS {
         return Some(start..end);
     }
-    // The first cell of a table's row counts even if it is no number. The row is then refused,
-    // instead of being skipped as a log message. A row has a tab, a comma or a semicolon after its
-    // first cell, and that cell does not start like an EDN keyword or collection.
-    let is_first_cell_of_row = bytes[..start].iter().all(|byte| is_separator(*byte))
-        && bytes[end..].iter().any(|byte| matches!(byte, b'\t' | b',' | b';'))
-        && !process.starts_with([':', '{', '[', '(']);
-    if is_first_cell_of_row { Some(start..end) } else { None }
+    // In a table, a damaged process may be empty or any text, as in `n/a,:ok,:read,nil`. It is
+    // returned too, so that `add_event` refuses the row instead of skipping it as a log message.
+    let is_first_cell = bytes[..start].iter().all(|byte| is_separator(*byte));
+    // The words of a log message have only spaces between them.
+    let is_in_table = bytes[end..].iter().any(|byte| matches!(byte, b'\t' | b',' | b';'));
+    // A line of EDN, such as `{:type, :ok, :f, :read}`, is no row. Unlike in `COLLECTION_STARTS`,
+    // `#` is not listed, because a spreadsheet writes errors such as `#REF!` into damaged cells.
+    let is_edn = process.starts_with([':', '{', '[', '(']);
+    if is_first_cell && is_in_table && !is_edn { Some(start..end) } else { None }
 }
 
 /// The content of a spreadsheet's cell, given the text after its opening quote. A quote inside the
@@ -221,6 +229,7 @@ fn add_event(
     let function = mapping
         .function(name)
         .map_err(|expected| error_at(line, cells.function.start, &expected))?;
+    // Some operations, such as the restart of a client, have no effect on the verdict.
     if function == Function::Ignore {
         return Ok(());
     }
@@ -281,8 +290,7 @@ fn process_number(cell: &str) -> Option<i64> {
 
 /// Refuses a line that looks like an event with a damaged process or type. After the prefix
 /// `INFO  jepsen.util - `, an event has a valid process and a valid type, and the logger's other
-/// messages have neither. So a line with just one of them is refused. A damaged type must still
-/// start with a colon, or any message that begins with a number would be refused.
+/// messages have neither. So a line with just one of them is refused.
 fn refuse_damaged_event(text: &str, line: u32) -> Result<(), ImportError> {
     // Without the whole prefix, nothing shows where an event would begin, so the line is skipped.
     if !text.starts_with("INFO") {
@@ -300,6 +308,8 @@ fn refuse_damaged_event(text: &str, line: u32) -> Result<(), ImportError> {
     if has_type && !has_process {
         return Err(error_at(line, process_start, "a process number"));
     }
+    // Only a keyword, such as `:invok`, counts as a damaged type. Otherwise any message that begins
+    // with a number would be refused.
     if has_process && !has_type && type_name.starts_with(':') {
         return Err(error_at(line, type_start, ":invoke, :ok, :fail or :info"));
     }

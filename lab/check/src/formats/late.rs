@@ -6,9 +6,12 @@
 //! nobody wrote. Adds to sets and enqueues count as writes here.
 //!
 //! An *orphan* is a value that was read, and that no operation is known to have written. It must
-//! come from a valueless write of its key. These writes differ only in when they were invoked, so
-//! the orphan that was read first goes to the write that was invoked first, and so on. In
-//! `write nil (timed out), read 7`, for example, the write gets the value 7.
+//! come from a valueless write of its key. In `write nil (timed out), read 7`, for example, the
+//! write gets the value 7.
+//!
+//! A valueless write may take effect at any time after its invocation, so an earlier write can
+//! explain every read that a later write can. The orphan that was read first has the fewest writes
+//! to choose from. So it goes to the write that was invoked first, and so on.
 //!
 //! The method is our own. Its cost is that of sorting the reads of orphans, and of removing the
 //! first entry from a key's list of valueless writes for each orphan.
@@ -31,7 +34,8 @@ pub(super) fn infer_values(history: &mut History) {
             Some(Value::NIL) if may_be_late && operation.is_unknown() => {
                 valueless.entry(operation.key).or_default().push(position as u32);
             }
-            // A write that timed out may explain a read of its value, but a failed write cannot.
+            // A write that succeeded or timed out explains a read of its value. A failed write took
+            // no effect, so its value can still be an orphan.
             Some(value) if operation.outcome != Outcome::Failed => {
                 written.insert((operation.key, value));
             }
@@ -53,15 +57,18 @@ pub(super) fn infer_values(history: &mut History) {
         let Some(writes) = valueless.get_mut(&key) else { continue };
         let Some(&earliest) = writes.first() else { continue };
         let write = &mut history.operations[earliest as usize];
-        // A write that began after the read cannot explain it. The checker will report that read.
+        // A write that began after the read had completed cannot explain it, and the other writes
+        // began later still. The checker will report that read. The write stays in the list,
+        // because it may explain an orphan that was read later.
         if write.invoked <= read_completed {
             set_stored_value(&mut write.call, orphan);
             writes.remove(0);
         }
     }
 
-    // Nobody read the values of the other writes. Left as nil, they could excuse a stale read of
-    // nil, so each gets a value of its own.
+    // Nobody read the values of the remaining writes. Left as `write nil`, such a write could
+    // explain a stale read of the initial nil, and so hide a violation. So each gets a value that
+    // no read has returned.
     for position in valueless.into_values().flatten() {
         let write = &mut history.operations[position as usize];
         let unique = history.values.intern(Datum::text(format!("what line {} wrote", write.line)));
@@ -76,6 +83,8 @@ fn reads_of_orphans(
 ) -> Vec<(Time, Key, Value)> {
     let mut reads = Vec::new();
     for operation in &history.operations {
+        // A read of a register, or a dequeue, returns one value. A read of a whole set or queue
+        // returns many. An operation without a reply has observed nothing.
         let returned = match (&operation.call, operation.reply()) {
             (Call::Read | Call::Dequeue, Some(Reply::Value(value))) => std::slice::from_ref(value),
             (Call::Read, Some(Reply::Values(members))) => members,

@@ -10,11 +10,14 @@
 //! `info` if it is unknown. Operations on etcd's store have `request` and `reply` instead of `f`
 //! and `value`, and a `watch` line is a recorded stream; [`super::etcd_lines`] parses both.
 //!
-//! What a value means depends on the model, and the model may have to be inferred from all lines.
-//! So reading has two passes. The first parses each line into a [`PendingOperation`], and notes its
-//! value in the [`Survey`]. The second converts the operations with one [`Interpretation`]. The
-//! survey collects the evidence for the model, and the interpretation is the meaning that is then
-//! chosen for all values.
+//! What a value means depends on the *model*: the kind of object under test, such as a register or
+//! a set. The model may have to be inferred from all lines, so reading has two passes. The first
+//! parses each line into a [`PendingOperation`], and notes its value in the [`Survey`], which
+//! collects the evidence for the model. The second converts the operations with the
+//! [`Interpretation`], which is the one meaning that is then chosen for all values.
+//!
+//! A *form* is a parsed JSON value. Its method `get` returns a field, and `get_some` does the same
+//! but treats `null` as missing.
 
 use std::io::BufRead;
 
@@ -46,6 +49,7 @@ pub(super) fn read(
     let mut count = 0usize;
     for_each_form(input, Notation::Json, format, |piece, form| {
         let locate = |malformed| piece.error(format, malformed);
+        // Only the header has the field `synod`.
         if form.get("synod").is_some() {
             return buffer.apply_header(form).map_err(locate);
         }
@@ -86,13 +90,14 @@ enum Status {
     Info,
 }
 
-/// The `result` of an operation: a reply other than its value.
+/// The `result` of an operation: an answer of the store for which `value` has no room, because
+/// `value` holds the argument. For example, a `cas` has the value `[1,2]` and the result `false`.
 #[derive(Clone, Copy)]
 enum ResultField {
     Absent,
     /// Whether the operation had an effect, such as a compare-and-set.
     Flag(bool),
-    /// A counter's new value, or a fencing token.
+    /// A counter's new value, or a lock's fencing token: a number that grows with each grant.
     Number(i64),
 }
 
@@ -130,6 +135,8 @@ pub(super) struct LineBuffer<'a> {
     builder: Builder,
     mapping: &'a Mapping,
     field_checker: FieldChecker,
+    /// Converts the input's times to integers, called *ticks*. From the first time with a fraction
+    /// on, it uses a finer unit: 1.5 becomes 1,500,000,000.
     time_scale: TimeScale,
     survey: Survey,
     pending: Chunked<PendingOperation>,
@@ -232,7 +239,8 @@ impl<'a> LineBuffer<'a> {
         let invoked = self.time_scale.ticks(start, "start")?;
         let completed = match end {
             Some(end) => self.time_scale.ticks(end, "end")?,
-            // The operation failed or has an unknown outcome, so this time is not used.
+            // `parse_status` refuses an `ok` without an end. So the operation failed or has an
+            // unknown outcome, and its invocation serves as a placeholder.
             None => invoked,
         };
         // `NEVER`, the greatest time, is reserved for the completion of unknown outcomes.
@@ -245,7 +253,9 @@ impl<'a> LineBuffer<'a> {
         Ok(CommonFields { process, status, invoked, completed, id, line })
     }
 
-    /// If `time` is the first one with a fraction, converts all earlier times to the finer unit.
+    /// If `time` is the first one with a fraction, converts all earlier times to the finer unit, so
+    /// that they stay comparable with later ones. They are in three places: the pending operations,
+    /// the operations on etcd's store that the builder already has, and the watches.
     fn adapt_time_scale(&mut self, time: Option<&Form<'_>>) {
         let Some(time) = time else { return };
         let Some(factor) = self.time_scale.adapt_to(time) else { return };
@@ -295,6 +305,7 @@ impl<'a> LineBuffer<'a> {
         text: &str,
     ) -> Result<(), Malformed> {
         let function = parse_function(object, self.mapping)?;
+        // Some operations, such as the restart of a client, have no effect on the verdict.
         if function == Function::Ignore {
             return Ok(());
         }
@@ -313,8 +324,10 @@ impl<'a> LineBuffer<'a> {
         let result = parse_result(object)?;
         let key = object.get_some("key").map(|key| self.builder.key(datum(key)));
 
-        // Only the value of a successful operation is evidence for the model. Any other operation
-        // is noted as an invocation without a value, so that only its function counts.
+        // Only the value of a successful operation is evidence for the model: a failed read, for
+        // example, has returned nothing. `CompletionOnly` tells the survey that no separate
+        // invocation has a value too. Any other operation is noted as an invocation without a
+        // value, so that only its function counts.
         let history = self.builder.history_mut();
         if common.status == Status::Ok {
             self.survey.note(history, Stage::CompletionOnly, function, &value);
@@ -327,6 +340,7 @@ impl<'a> LineBuffer<'a> {
 
     /// Runs the second pass, and builds the history.
     pub(super) fn finish(mut self, plan: &ReadPlan<'_>) -> Result<Recording, ImportError> {
+        // The second pass needs the initial value, because a counter's read of nil stands for it.
         if let Some(initial) = plan.options.initial.as_ref().or(self.declared_initial.as_ref()) {
             let initial = self.builder.value(initial.clone());
             self.builder.history_mut().initial = initial;
@@ -335,7 +349,8 @@ impl<'a> LineBuffer<'a> {
             return self.finish_etcd(plan);
         }
         let model = plan.options.model.or(self.declared_model);
-        // The key has a field of its own here, so a pair is a value like any other.
+        // `Keys::One` means that a pair `[a b]` is a value like any other, and not `[key value]`.
+        // In this format, the key has a field of its own.
         let mut interpretation = Interpretation::new(&self.survey, model, Keys::One);
         let mut unanswered_drains = Vec::new();
         for operation in self.pending.into_items() {
@@ -411,12 +426,14 @@ fn convert(
 ) -> Result<(), Expected> {
     let PendingOperation { common, function, key, value, result } = pending;
     let is_ok = common.status == Status::Ok;
-    // A line has only one value. For a write it is the argument, and for a read it is the result.
-    // For a transaction or a send it is both. Without success, such a value has no results, and is
-    // only the argument.
+    // The interpretation takes the argument and the result separately, but a line has one value.
     let (argument, returned) = match function {
+        // The value has both: `[["w","x",1],["r","y",2]]` says what was asked and what was read.
+        // Without success there are no results, and the last arm applies.
         Function::Txn | Function::Send if is_ok => (value.clone(), value),
+        // The value of a read or a dequeue, for example, is its result.
         _ if function.has_no_argument() => (RawValue::Nothing, value),
+        // The value of a write, for example, is its argument.
         _ => (value, RawValue::Nothing),
     };
     let (key, mut call) = interpretation.call(builder, function, key, argument)?;
@@ -441,6 +458,8 @@ fn convert(
         (Status::Ok, ResultField::Flag(flag)) => Outcome::Ok(Reply::Flag(flag)),
         (Status::Ok, ResultField::Number(number)) => Outcome::Ok(Reply::Number(number)),
         (Status::Ok, ResultField::Absent) => {
+            // The reply may correct the call. A `generate`, for example, learns its ID from the
+            // reply.
             let (corrected_call, reply) =
                 interpretation.reply(builder, function, &call, returned)?;
             call = corrected_call.unwrap_or(call);

@@ -1,7 +1,8 @@
 //! Parses the operations of Kafka-style logs, as Jepsen and Maelstrom record them.
 //!
-//! Each key is a log of *records*: messages with their offsets. The value of an operation is a list
-//! of *steps*, which has several members only in a transaction.
+//! Each key is a log of *records*: messages with their offsets. A *send* appends a message, and a
+//! *poll* returns the next records. The value of an operation is a list of such *steps*, which has
+//! several members only in a transaction.
 //!
 //! | step | invocation | completion |
 //! |---|---|---|
@@ -12,9 +13,14 @@
 //! as an append, and a poll as a read. Each such append or read is an *access*.
 //! `crate::guarantees::log` checks them.
 //!
-//! An *assignment* (`assign` or `subscribe`) lists the keys that its process polls from then on. It
-//! is stored as a transaction too, only so that the builder pairs its invocation with its
-//! completion. `take_assignments` then removes it from the history.
+//! An *assignment* (`assign` or `subscribe`) lists the keys that its process polls from then on.
+//! The check needs it, because the process may then continue at any offset. It is stored as a
+//! transaction too, only so that the builder pairs its invocation with its completion.
+//! `take_assignments` then moves it from the history to the `Log`, which holds what a history
+//! cannot.
+//!
+//! A value is converted in two stages. `parse_steps` turns a *form*, which is a parsed JSON or EDN
+//! value, into steps. Once the history is known to be a log, `call` and `reply` convert the steps.
 
 use super::error::Expected;
 use super::form::{Form, Kind, Malformed, datum};
@@ -29,7 +35,8 @@ const EXPECTED: &str =
 
 const EXPECTED_SENT: &str = "[offset message] as the value of a completed send";
 
-/// The access that stands for one key of an assignment. No send or poll has it in its call.
+/// The access that stands for one key of an assignment. It marks an operation as an assignment,
+/// because the call of a send has only appends, and the call of a poll has no accesses.
 const ASSIGNED: AccessKind = AccessKind::Read(None);
 
 /// Whether a value is a list that starts with a send or a poll.
@@ -56,6 +63,7 @@ pub(super) fn parse_steps(
                 let key = builder.key(key_name(datum(key)));
                 steps.push(Step::Send(key, RawValue::from_form(builder, value, text)));
             }
+            // A *bare* poll has no result: it is an invocation, or its result was not recorded.
             (Some("poll"), [] | [Form { kind: Kind::Nil, .. }]) => steps.push(Step::BarePoll),
             (Some("poll"), [result]) => {
                 let records_by_key = result.map().ok_or_else(|| result.expected(EXPECTED))?;
@@ -126,16 +134,17 @@ fn assignment_call(builder: &mut Builder, raw: RawValue) -> Result<Call, Expecte
     Ok(Call::Txn(accesses.into()))
 }
 
-/// Converts a completion. Returns a corrected call, which replaces the call of the invocation and
-/// has the messages that the completion names, and a reply whose values are records.
+/// Converts a completion to a *corrected call*, which replaces the call of the invocation, and a
+/// reply. The corrected call has the messages that were sent, and the reply has the records.
 ///
-/// The call needs correcting in formats that have one value for a whole operation, such as our JSON
-/// lines. There, `call` is given the completed step `[:send key [offset message]]` too, and takes
-/// the whole pair for the message. A poll of the real message would then seem to return something
-/// that nobody sent. Only a completion is known to have the pair, so its message is used. A
-/// separate invocation normally names the same message, and is replaced without a comparison: the
-/// store returns only the offset, and the client records the message both times. A difference is
-/// therefore no evidence against the store.
+/// The correction is for formats with one value for a whole operation, such as our JSON lines.
+/// There, the function `call` gets the completed step `[:send key [offset message]]`, and takes the
+/// whole pair for the message. A poll of the real message would then seem to return something that
+/// nobody sent.
+///
+/// If there is a separate invocation, its message is replaced without a comparison. The client
+/// records the message both times, and the store returns only the offset, so a difference would be
+/// no evidence against the store.
 pub(super) fn reply(
     builder: &mut Builder,
     log: &mut Log,
@@ -143,7 +152,8 @@ pub(super) fn reply(
 ) -> Result<(Option<Call>, Reply), Expected> {
     let steps = match raw {
         RawValue::Steps(steps) if *steps != [Step::BarePoll] => steps,
-        // An assignment, or a poll whose result was not recorded.
+        // This is an assignment, or an operation whose result was not recorded. An empty list of
+        // results would claim that a poll returned nothing, so the reply is `Done` instead.
         _ => return Ok((None, Reply::Done)),
     };
     let mut sends = Vec::new();
@@ -162,6 +172,7 @@ pub(super) fn reply(
                     Datum::Nil => continue,
                     _ => return Err(EXPECTED_SENT.into()),
                 };
+                // An access has room for one value, so the log makes one of offset and message.
                 let record = log.record(builder, offset, message);
                 results.push(Access { key, kind: AccessKind::Append(record) });
             }
@@ -181,7 +192,8 @@ pub(super) fn reply(
 pub(super) fn take_assignments(history: &mut History, log: &mut Log) {
     for operation in &history.operations {
         let Some(accesses) = assigned_keys(operation) else { continue };
-        // An assignment of unknown outcome is kept, because it may have taken effect.
+        // An assignment of unknown outcome is kept, because it may have taken effect. Without it,
+        // the check would report the process's move to another offset as a violation.
         if operation.outcome != Outcome::Failed {
             log.assignments.push(Assignment {
                 process: operation.process,
@@ -194,7 +206,7 @@ pub(super) fn take_assignments(history: &mut History, log: &mut Log) {
 }
 
 /// One access for each assigned key, or `None` if the operation is not an assignment. An assignment
-/// of no keys gives `None` too, because it cannot be told from the call of a poll.
+/// of no keys gives `None` too: its call is empty, exactly like the call of a poll.
 fn assigned_keys(operation: &Operation) -> Option<&[Access]> {
     match &operation.call {
         Call::Txn(accesses) if accesses.first()?.kind == ASSIGNED => Some(accesses),

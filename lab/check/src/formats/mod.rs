@@ -13,9 +13,13 @@
 //! | `textbook` | a line for each process, a notation of [`Format::Cases`] | `P1: write(x,4) -> read(y,0)` |
 //!
 //! Any of them may be compressed with gzip. Every error in an input becomes an [`ImportError`] with
-//! line, column and what was expected, never a panic. The last two rows have no value of their own
-//! in `Format`, because a new variant of that public enum would break the programs that match on
-//! it.
+//! line, column and what was expected, never a panic. `plume` and `textbook` share their variants
+//! of `Format` with other formats, because a new variant of that public enum would break the
+//! programs that match on it.
+//!
+//! The *model* of a history is the kind of object under test, such as a register or a queue. Two
+//! kinds of tests, or *workloads*, have no model: Kafka-style logs, and services that echo each
+//! request. A `Recording` is a history together with its workload, and so can hold those too.
 //!
 //! An input passes through these stages:
 //!
@@ -89,8 +93,9 @@ pub use robustness::Robustness;
 
 /// Passes the histories of an input to `sink` one by one.
 ///
-/// `name` is used for a history that has no name of its own. Logs and echo workloads are refused,
-/// because they have no [`ModelKind`](crate::history::ModelKind); [`Reader`] reads them.
+/// `name` is used for a history that has no name of its own. Kafka-style logs and echo workloads
+/// are refused, because they have no [`ModelKind`](crate::history::ModelKind); [`Reader`] reads
+/// them.
 pub fn read(
     input: impl BufRead,
     name: &str,
@@ -100,8 +105,8 @@ pub fn read(
     read_with(input, name, options, None, sink)
 }
 
-/// Like [`read`], but `keys` may give the meaning of a pair `[a b]`. With `None` the meaning is
-/// inferred, which works for most histories.
+/// Like [`read`], but `keys` may say whether a pair `[a b]` is a key with its value, or a value by
+/// itself. With `None` the meaning is inferred, which works for most histories.
 pub fn read_with(
     input: impl BufRead,
     name: &str,
@@ -127,6 +132,9 @@ pub fn read_with(
 }
 
 /// Reads the histories of all workloads, for an [`Assessment`](crate::assessment::Assessment).
+///
+/// In this example, the input calls its writes `store`. Its times have fractions, so they are
+/// multiplied by 10^9 to become integers.
 ///
 /// ```
 /// use synod_check::formats::Reader;
@@ -175,6 +183,7 @@ impl Reader {
             head = read_head(&mut rest)?;
         }
         let encoding = Encoding::of(&head);
+        // `mark` is the length of the byte-order mark. UTF-8 without one needs no decoding.
         let is_plain_utf8 = encoding == Encoding::Utf8 { mark: 0 };
         if !is_plain_utf8 {
             let mut whole = Cursor::new(head).chain(rest);
@@ -201,7 +210,8 @@ impl Reader {
         };
         let plan =
             ReadPlan { format: format.name(), options, keys: self.keys, mapping: &self.mapping };
-        // Some values of `Format` cover several notations, which the head tells apart.
+        // Some variants of `Format` cover several notations, which the head tells apart. Test it
+        // now, because `input` takes ownership of the head.
         let is_dbcop_text = format == Format::Dbcop && dbcop_text::recognizes(&head);
         let is_plume = format == Format::Dbcop && plume::recognizes(&head);
         // With `--format cases`, a text may be too damaged to be recognized as textbook notation.
@@ -210,6 +220,10 @@ impl Reader {
         // The parsers ask for their buffer very often. `rest` is a trait object, so without a
         // buffer of our own each of those requests would be a dynamic call.
         let input = BufReader::with_capacity(HEAD_BYTES, Cursor::new(head).chain(rest));
+        // Most inputs are one history, which the parser returns. The JSON of `cases` and `dbcop`
+        // may hold many, so those two parsers get the sink. The notations of `Dbcop` have only
+        // reads and writes with explicit keys, so they need the options but not the rest of the
+        // plan.
         match format {
             Format::Edn => events::read(input, Notation::Edn, name, &plan).map(sink),
             Format::Events => events::read(input, Notation::Json, name, &plan).map(sink),
@@ -235,6 +249,7 @@ impl Reader {
 fn read_head(input: impl Read) -> Result<Vec<u8>, ImportError> {
     let mut head = Vec::new();
     let read = input.take(HEAD_BYTES as u64).read_to_end(&mut head);
+    // An error names the format of its input, which has not been detected yet.
     read.map_err(|error| ImportError::unreadable("unknown", Place::START, &error))?;
     Ok(head)
 }

@@ -1,5 +1,6 @@
 //! The options for reading an input: its format, its model and what else it may not say itself.
 //!
+//! The *model* is the kind of object that the history tests, such as a register, a set or a queue.
 //! Every option can be left out, and is then inferred from the input.
 
 use super::function::Mapping;
@@ -20,14 +21,15 @@ pub enum Format {
     JepsenLog,
     /// Synod's own JSON lines, with one whole operation in each line.
     Synod,
-    /// Small whole histories: JSON objects with a history each, or textbook notation such as `P1:
-    /// w(x,1)`. The two share a variant, because a new one would break the programs that match on
-    /// this enum.
+    /// Small whole histories: JSON objects with a history each, or textbook notation such as
+    /// `P1: w(x,1)`. The two share a variant, because adding a variant would break the programs
+    /// that match on this enum.
     Cases,
     /// The files `operations.json` and `watch.json` of etcd's robustness tests.
     Robustness,
-    /// Sessions of transactions without times: dbcop's JSON and text, and the text of PolySI and
-    /// Plume.
+    /// Sessions of transactions without times, as three checkers of isolation levels read them:
+    /// dbcop's JSON and text, and the text of PolySI and Plume. A session is one client's sequence
+    /// of transactions.
     Dbcop,
 }
 
@@ -44,12 +46,14 @@ pub struct Options {
     pub format: Option<Format>,
     /// The model. With `None` it is the one that the input names, or that fits its operations.
     pub model: Option<ModelKind>,
-    /// The initial value of every key. With `None` it is the one that the input names, or is
-    /// assumed: usually nil.
+    /// The initial value of every key. With `None` it is the one that the input names. If the input
+    /// names none, it is nil, or 0 for registers whose reads show that they start with 0.
     pub initial: Option<Datum>,
 }
 
-/// The meaning of a pair `[a b]` as the value of an operation.
+/// The meaning of a pair `[a b]` as the value of an operation. Jepsen has no field for the key, and
+/// writes `[key value]` instead. So `:write [7 1]` may write 1 to the key 7, or the pair `[7 1]` to
+/// the only register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keys {
     /// The value b of the key a: one object for each key.
@@ -65,5 +69,6 @@ pub(super) struct ReadPlan<'a> {
     pub(super) options: &'a Options,
     /// The user's choice of what a pair means. With `None` it is inferred.
     pub(super) keys: Option<Keys>,
+    /// The user's names for operations, such as `store` for `write`.
     pub(super) mapping: &'a Mapping,
 }

@@ -38,15 +38,19 @@ where
     let syntax = Syntax { notation, format };
     let mut splitter = Splitter::new(input, notation, format);
     let mut batch = Batch::read(0, &mut splitter);
+    // Only the parsing is parallel, while the consumer runs on one thread at a time. That is why
+    // the number of workers has a limit. If the number of cores is unknown, no threads start.
     let workers = std::thread::available_parallelism().map_or(1, usize::from).min(WORKERS_MAX);
     // An input that fits into one batch is not worth starting threads for.
     if workers > 1 && batch.is_full() {
         return Turns::new(syntax, consume).run(workers, batch, splitter);
     }
+    // Parse and consume on this thread.
     loop {
         for piece in batch.pieces() {
             consume(&piece, &syntax.parse(&piece)?)?;
         }
+        // Only the end of the input, or an error in splitting it, leaves a batch less than full.
         if !batch.is_full() {
             return batch.split_result;
         }
@@ -88,7 +92,7 @@ impl Batch {
         while !batch.is_full() {
             match splitter.next_piece() {
                 Ok(None) => break,
-                // In EDN, `#_` comments out the form after it.
+                // In EDN, `#_` comments out the form after it. Such a piece has no value to parse.
                 Ok(Some(piece)) if piece.text.starts_with("#_") => {}
                 Ok(Some(piece)) => {
                     batch.text.push_str(piece.text);
@@ -173,6 +177,9 @@ where
                 let is_last = !batch.is_full();
                 let split_result = batch.split_result.clone();
                 let is_sent = sender.send(batch).is_ok();
+                // The work stops early only after an error or a panic, which is reported in place
+                // of `split_result`. Returning drops the sender, so each worker exits once the
+                // channel is empty, and the scope waits for that.
                 if is_last || !is_sent || turns.is_stopped() {
                     return split_result;
                 }
@@ -194,6 +201,8 @@ where
             // A statement of its own, so that the receiver is unlocked before the parsing starts.
             let received = lock(batches).recv();
             let Ok(batch) = received else { return };
+            // A parse error is kept until this batch's turn, because an earlier batch may have an
+            // error too, and the earliest one must be reported.
             let forms: Vec<_> = batch.pieces().map(|piece| self.syntax.parse(&piece)).collect();
             let Some(mut turn) = self.wait_for_turn(batch.number) else { return };
             for (piece, form) in batch.pieces().zip(&forms) {
@@ -215,6 +224,7 @@ where
     }
 }
 
+// These methods have no bound on `F`, so that the `Drop` of `StopOnPanic` needs none either.
 impl<F> Turns<F> {
     /// Blocks until it is this batch's turn. Returns `None` if the work is stopped first.
     fn wait_for_turn(&self, batch_number: u64) -> Option<MutexGuard<'_, Turn<F>>> {
@@ -229,6 +239,8 @@ impl<F> Turns<F> {
     }
 
     fn is_stopped(&self) -> bool {
+        // `Relaxed` is enough. Workers read the flag while they hold the lock on `turn`. If the
+        // splitting thread sees it late, that thread only reads a batch that nobody consumes.
         self.is_stopped.load(Ordering::Relaxed)
     }
 

@@ -1,10 +1,11 @@
 //! Parses the text format of PolySI, Plume and IsoVista, three checkers of isolation levels.
 //!
-//! Each line is one read or write of a transaction: `r(key,value,session,transaction)` or
-//! `w(key,value,session,transaction)`. The lines of different transactions may be interleaved. A
-//! session runs its transactions in the order of their first lines. There are no times.
-//! [`super::sessions`] builds the history. A *session* is one client, and an *access* is one read
-//! or write.
+//! Each line is an *access*: one read or write of a transaction. It is
+//! `r(key,value,session,transaction)` or `w(key,value,session,transaction)`, where a *session* is
+//! one client. For example, `r(1,5,0,2)` says that transaction 2 of session 0 read 5 from key 1.
+//!
+//! The lines of different transactions may be interleaved. There are no times: a session runs its
+//! transactions in the order of their first lines. [`super::sessions`] builds the history.
 
 use std::io::{BufRead, Read};
 
@@ -22,7 +23,8 @@ const EXPECTED: &str = "an access r(key,value,session,transaction) or \
     w(key,value,session,transaction), with four integers";
 
 /// At most this many bytes are read as one line, so that an input without line ends cannot fill the
-/// memory. An access needs less than 100 bytes.
+/// memory. An access needs less than 100 bytes. The rest of a longer line is read as the next line,
+/// and is refused unless it is itself an access, a comment or blank.
 const LONGEST_LINE: u64 = 1 << 16;
 
 /// The first access is looked for in this many bytes, which leaves room for a few comments.
@@ -31,13 +33,16 @@ const BYTES_TO_DETECT: usize = 4096;
 /// The transaction number that the accesses of all aborted transactions share.
 const ABORTED: i64 = -1;
 
-/// Whether the first line with content starts with `r(` or `w(`.
+/// Whether an input is in this format, given its first bytes: the first line with content must
+/// start with `r(` or `w(`. The numbers are not tested, so a mistake in them gets this format's
+/// error.
 pub(super) fn recognizes(head: &[u8]) -> bool {
     let text = String::from_utf8_lossy(&head[..head.len().min(BYTES_TO_DETECT)]);
     let first = text.lines().map(str::trim).find(|line| !is_blank_or_comment(line));
     first.is_some_and(|line| split_verb(line).is_some())
 }
 
+/// Three backticks count as a comment, because a history copied from Markdown may have its fences.
 fn is_blank_or_comment(line: &str) -> bool {
     line.is_empty() || ["//", "#", "```"].iter().any(|mark| line.starts_with(mark))
 }
@@ -53,7 +58,8 @@ fn split_verb(line: &str) -> Option<(Verb, &str)> {
     }
 }
 
-/// The verb of an access, and its key, value, session and transaction.
+/// The verb of an access, and its key, value, session and transaction. `None` unless the line has
+/// exactly these four integers.
 fn parse_access(line: &str) -> Option<(Verb, [i64; 4])> {
     let (verb, rest) = split_verb(line)?;
     let mut fields = rest.trim_end_matches('"').strip_suffix(')')?.split(',');
@@ -96,25 +102,28 @@ pub(super) fn read(
             return Err(ImportError::new(NAME, place, EXPECTED));
         };
 
-        // Nothing shows which aborted accesses belong together, so each is a transaction.
+        // Find the transaction of this access, or start one at the end of `transactions`. Nothing
+        // shows which aborted accesses belong together, so each starts a transaction of its own.
         let is_committed = number != ABORTED;
-        let new_position = transactions.len();
+        let next_position = transactions.len();
         let position = if is_committed {
-            *positions.entry((session, number)).or_insert(new_position)
+            *positions.entry((session, number)).or_insert(next_position)
         } else {
-            new_position
+            next_position
         };
-        // Positions start at 0 and grow by one, so this is the first transaction beyond the limit.
-        if position == OPERATIONS_MAX {
-            return Err(ImportError::too_many_operations(NAME, place));
-        }
-        if position == new_position {
+        let is_new_transaction = position == next_position;
+        if is_new_transaction {
+            // Each transaction becomes one operation of the history.
+            if transactions.len() == OPERATIONS_MAX {
+                return Err(ImportError::too_many_operations(NAME, place));
+            }
             transactions.push((session, Transaction { accesses: Vec::new(), is_committed, line }));
         }
         let (_, transaction) = &mut transactions[position];
         transaction.accesses.push(sessions.access(verb, Datum::Int(key), Datum::Int(value)));
     }
-    // Only at the end of the input is each transaction known to be complete.
+    // Only at the end of the input is each transaction known to be complete. They are added in the
+    // order of their first lines, which becomes their order in each session.
     for (session, transaction) in transactions {
         let process = sessions.process_of(session);
         sessions.add(process, transaction);

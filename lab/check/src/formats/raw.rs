@@ -32,7 +32,8 @@ pub(super) enum RawValue {
     List(Box<[RawValue]>),
     /// The keys and values of a map, in the order of the input.
     Map(Box<[(RawValue, RawValue)]>),
-    /// The accesses of a transaction.
+    /// The reads, writes and appends of a transaction. This variant and the next two never come
+    /// from `from_form`: `super::values` makes them if the operation leaves only one meaning.
     Accesses(Box<[Access]>),
     /// The accounts and the amount of a bank transfer.
     Transfer(Box<Transfer>),
@@ -40,14 +41,16 @@ pub(super) enum RawValue {
     Steps(Box<[Step]>),
 }
 
-/// One step of an operation on a Kafka-style log.
+/// One step of an operation on a Kafka-style log, which the `Key` names. A *send* appends a
+/// message, and a *poll* returns the next messages with their offsets.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Step {
     /// The value is the message in an invocation, and `[offset message]` in a completion.
     Send(Key, RawValue),
     /// The `(offset, message)` pairs that a poll returned for one key.
     Poll(Key, Box<[(i64, Value)]>),
-    /// A poll without a result. Some versions of Maelstrom record completed polls like this, too.
+    /// A poll without a result, as in an invocation. Some versions of the test harness Maelstrom
+    /// record completed polls like this, too.
     BarePoll,
 }
 
@@ -55,8 +58,9 @@ impl RawValue {
     /// Interns the scalars of a form. `text` is the text that the form was parsed from.
     pub(super) fn from_form(builder: &mut Builder, form: &Form<'_>, text: &str) -> RawValue {
         match &form.kind {
-            // Sets and lists are both parsed as `Seq`. Only the text tells them apart: the form of
-            // a set begins at the brace of its `#{`.
+            // Sets and lists are both parsed as `Seq`. Only the text tells them apart: `form.at` is
+            // the form's offset in it, and for a set that is the brace of its `#{`. A set's members
+            // are only compared, so even a nested collection is interned as one value.
             Kind::Seq(members) if text.as_bytes().get(form.at as usize) == Some(&b'{') => {
                 let intern =
                     |member| RawValue::from_form(builder, member, text).into_value(builder);
@@ -109,12 +113,15 @@ impl RawValue {
         }
     }
 
-    /// Splits `[version value]`. Any other value gets nil as its version.
+    /// Splits `[version value]`. Any other value was recorded without a version, and gets nil,
+    /// which means that the version is unknown.
     pub(super) fn split_version(self) -> (Value, RawValue) {
         self.split_pair().unwrap_or_else(|whole| (Value::NIL, whole))
     }
 
     /// Interns both members of a pair, such as `[expected new]`. `None` if this is not a pair.
+    /// Unlike in `split_pair`, the first member may be a collection, because it is a value and not
+    /// a key.
     pub(super) fn into_two_values(self, builder: &mut Builder) -> Option<(Value, Value)> {
         let members = match self {
             RawValue::Pair(first, second) => return Some((first, second)),
@@ -134,8 +141,9 @@ impl RawValue {
         }
     }
 
-    /// Interns this as a single value. A collection is interned as its canonical text, so two
-    /// collections are the same value if they have the same content.
+    /// Interns this as a single value. A missing value becomes nil. The history's table holds only
+    /// scalars, so a collection is interned as its *canonical text*: a text that is the same for
+    /// all collections with the same content.
     pub(super) fn into_value(self, builder: &mut Builder) -> Value {
         match self {
             RawValue::Nothing => Value::NIL,
@@ -147,7 +155,8 @@ impl RawValue {
         }
     }
 
-    /// The members of a list or a set, or `None` for any other value. Nil counts as an empty list.
+    /// The members of a list or a set, or `None` for any other value. Nil counts as an empty list,
+    /// because a store may return it for a list or a set that was never written.
     pub(super) fn into_members(self, builder: &mut Builder) -> Option<Box<[Value]>> {
         match self {
             RawValue::Nothing | RawValue::One(Value::NIL) => Some(Box::default()),
@@ -208,9 +217,12 @@ impl RawValue {
 
 /// A scalar as a member of a collection. Texts get quotes, or `["1"]` would equal `[1]`.
 fn scalar_text(scalar: &Datum) -> String {
-    // Nil, booleans and integers have one spelling each, which `is_word` keeps texts from taking.
+    // Nil, booleans and integers are written without quotes. A text with the same spelling, such as
+    // `"true"`, is not a word for `is_word`, and so gets quotes.
     let Datum::Text(text) = scalar else { return scalar.to_string() };
-    // A collection inside a set has already been interned as its canonical text.
+    // A collection inside a set has already been interned as its canonical text, and gets no
+    // quotes. A string of the input that starts with one of these characters looks the same, so
+    // `["[1]"]` and `[[1]]` are one value.
     let is_collection = text.starts_with(['[', '{', '#']);
     if is_collection || is_word(text) { text.to_string() } else { format!("{text:?}") }
 }

@@ -6,9 +6,13 @@
 //! with the other event of its operation.
 //!
 //! Three kinds of operations can be finished only when the whole history is known. The replay notes
-//! them, and at its end calls a module for each. `stamped` handles writes to whose value the store
-//! added a version. `late` handles writes that name their value only in their completion, and got
-//! none. `drains` handles a *drain*, which takes all elements of a queue, if it got no reply.
+//! them, and at its end calls a module for each:
+//!
+//! - `stamped`: the store added a version to a written value, so reads return this *stamped* value
+//!   instead of the one in the call.
+//! - `late`: a client records the value of a write only in its completion, as a *late* value, and
+//!   the write timed out.
+//! - `drains`: a *drain*, which takes all elements of a queue, got no reply.
 
 use super::error::Expected;
 use super::function::Function;
@@ -73,6 +77,7 @@ pub(super) struct Event {
     /// Whether this invokes a *final read*: one that is marked with `:final? true`, because the
     /// test made it at its end, when the store should have converged.
     pub(super) is_final_read: bool,
+    /// Set if this is the failure of a compare-and-set, and the input says why it failed.
     pub(super) refusal: Option<Refusal>,
 }
 
@@ -84,7 +89,8 @@ pub(super) struct Replay {
     has_late_values: bool,
     /// The values in the completions of writes, where they differ from the values in the calls.
     stamps: Stamps,
-    /// The lines that invoke drains.
+    /// The lines that invoke drains. In the history, a drain looks like any other dequeue, so only
+    /// its line identifies it.
     drain_lines: Vec<u32>,
     /// The invocation times of the final reads.
     final_reads: Vec<Time>,
@@ -147,14 +153,16 @@ impl Replay {
             builder.complete_each(process, &elements, time, line);
             return Ok(());
         }
+        // `call` borrows from the builder, which the conversions below change.
         let call = call.clone();
         let stamped_value = self.interpretation.stamped_value(builder, &call, &value);
         let (corrected_call, reply) = self.interpretation.reply(builder, function, &call, value)?;
+        // A *corrected call* has a value that only the completion recorded, and replaces the call.
         self.has_late_values |= corrected_call.is_some();
         builder.complete(process, corrected_call, Outcome::Ok(reply), time, line);
         if let Some(stamped_value) = stamped_value {
-            // The write is found again by its completion time, which the builder may have
-            // corrected.
+            // `stamped` finds the write by its completion time, which is unique: the builder gives
+            // each event a later time than the one before, and so may have changed `time`.
             self.stamps.insert(builder.last_time(), stamped_value);
         }
         Ok(())
@@ -165,17 +173,16 @@ impl Replay {
     fn complete_failed(&mut self, process: Process, time: Time, event: &Event) {
         let is_refused_cas = event.refusal.is_some()
             && matches!(self.builder.open_call(process), Some((_, Call::Cas { .. })));
-        // A refusal for an absent key shows that the register held nil, which says more than that
-        // the comparison failed. Only for plain registers is it stored as a read of nil: a read of
-        // a versioned register, for example, replies with `[version value]`. The other models get
-        // the failed comparison, which says less but is still true.
-        let is_read_of_nil = event.refusal == Some(Refusal::Absent)
-            && self.interpretation.model == ModelKind::Register;
+        let is_key_absent = event.refusal == Some(Refusal::Absent);
         let (corrected_call, outcome) = if !is_refused_cas {
             (None, Outcome::Failed)
-        } else if is_read_of_nil {
+        } else if is_key_absent && self.interpretation.model == ModelKind::Register {
+            // The register held nil, which says more than that the comparison failed. So the
+            // operation is stored as a read of nil. This reply fits only a plain register: a
+            // versioned one, for example, replies to a read with `[version value]`.
             (Some(Call::Read), Outcome::Ok(Reply::Value(Value::NIL)))
         } else {
+            // The comparison failed. That is true of an absent key too, in the other models.
             (None, Outcome::Ok(Reply::Flag(false)))
         };
         self.builder.complete(process, corrected_call, outcome, time, event.line);
@@ -201,7 +208,8 @@ impl Replay {
                 Outcome::Ok(reply)
             }
             EventType::Fail => Outcome::Failed,
-            // `Invoke` cannot occur: with one invocation, the script would use `add_event`.
+            // `Invoke` cannot occur: if the history had any invocation, the script would pass all
+            // its events to `add_event`.
             EventType::Info | EventType::Invoke => Outcome::Unknown,
         };
         let id = builder.id(Some(id.unwrap_or(position as u64)));
@@ -219,17 +227,19 @@ impl Replay {
         Ok(())
     }
 
+    /// Builds the history, after the last event.
     pub(super) fn finish(mut self, plan: &ReadPlan<'_>) -> Recording {
         if !self.stamps.is_empty() {
-            // A write that is still open may be the source of a stamped value, too.
+            // A write that never completed may be the source of a stamped value that was read. The
+            // history has such a write only once its call is closed, with an unknown outcome.
             self.builder.close_open_calls();
             stamped::reconcile(self.builder.history_mut(), &self.stamps);
         }
         // `None`: events cannot declare an initial value.
         let mut recording = self.interpretation.finish(self.builder, plan, None);
-        // If no completion has supplied a missing value, the clients do not record their writes
-        // that way, and `write nil` really writes nil. This step comes after `finish`, because it
-        // needs sorted operations and the initial value.
+        // A `write nil` that timed out lacks its value only if the clients record values late. If
+        // no completion has shown that they do, it really writes nil. This step comes after
+        // `Interpretation::finish`, because it needs sorted operations and the initial value.
         if self.has_late_values {
             late::infer_values(&mut recording.history);
         }

@@ -1,7 +1,11 @@
 //! Converts the value of a successful completion to the [`Reply`] that its model expects.
 //!
-//! This is a step of [`super::interpretation`], which has already chosen the model and removed the
-//! key from the value, and which handles transactions itself.
+//! This is a step of [`super::interpretation`], which has already removed the key from the value,
+//! and which handles transactions itself. It has also chosen the *model*: the kind of object under
+//! test, such as a register, a set or a bank with accounts.
+//!
+//! `Reply::Done` says only that the call succeeded, so a read with that reply agrees with every
+//! state. `Reply::Flag` says whether the call had an effect.
 //!
 //! Some clients record a write's value only in its completion. The functions here then also return
 //! a *corrected call*, which has that value and replaces the call of the invocation.
@@ -28,8 +32,8 @@ pub(super) fn to_single_key_call(
         Call::Read => (None, to_read(builder, model, returned)?),
         Call::Dequeue => (None, Reply::Value(returned.into_value(builder))),
         Call::Acquire => (None, to_acquire(builder, &returned)),
-        // A unique ID is stored as an add that found its element new. A duplicate ID then violates
-        // the model of a set.
+        // `generate` issues an ID that must be unique. It is stored as adding the ID to a set, with
+        // the reply that the element was new. A duplicate ID then violates the model of a set.
         Call::Add(_) if function == Function::Generate => {
             (Some(Call::Add(returned.into_value(builder))), Reply::Flag(true))
         }
@@ -43,8 +47,9 @@ pub(super) fn to_single_key_call(
         Call::Enqueue(Value::NIL) if has_value => {
             (Some(Call::Enqueue(returned.into_value(builder))), Reply::Done)
         }
-        // Any other completion only confirms its call. Its value usually repeats the argument: for
-        // an increment it is taken for the amount, and not for the new count.
+        // Any other completion only confirms its call, and its value is ignored, because it usually
+        // repeats the argument. `:ok :add 5` on a counter, for example, means that 5 was added, and
+        // not that the count is now 5.
         _ => (None, Reply::Done),
     })
 }
@@ -62,13 +67,15 @@ fn to_versioned_call(
     };
     if *call == Call::Read {
         let value = value.into_value(builder);
-        // A key that was never written is at version 0. If a value comes without a version, the
-        // version stays nil, which the model does not check.
+        // A read of nil without a version has found a key that was never written. Such a key is at
+        // version 0, and the model checks that. If another value comes without a version, the
+        // version is unknown, and the model checks only the value.
         if version_number.is_none() && value == Value::NIL {
             version = builder.value(Datum::Int(0));
         }
         return (None, Reply::Values(Box::new([version, value])));
     }
+    // As for a plain register, the completion may supply the value that the invocation lacked.
     let corrected_call = match call {
         Call::Write(Value::NIL) if !value.is_nil() => Some(Call::Write(value.into_value(builder))),
         _ => None,
@@ -80,16 +87,17 @@ fn to_versioned_call(
 fn to_read(builder: &mut Builder, model: ModelKind, returned: RawValue) -> Result<Reply, Expected> {
     Ok(match model {
         ModelKind::Set => {
-            // Nil counts as the empty set, so it is checked, unlike the nil of a bank below.
+            // Nil counts as the empty set, which is a state that a set can have, so it is checked.
             Reply::Values(returned.into_members(builder).ok_or("the members of a set")?)
         }
         // A store may return nil for a counter that was never changed.
         ModelKind::Counter if returned.is_nil() => Reply::Number(initial_count(builder)),
         ModelKind::Counter => Reply::Number(returned.whole_number(builder)?),
-        // The read has no balances to check, so it agrees with every state.
+        // Nil names no balances, so there is nothing to check.
         ModelKind::Bank if returned.is_nil() => Reply::Done,
         ModelKind::Bank => Reply::Balances(balances(builder, returned)?),
-        // A read of a queue returns either one element or all of them.
+        // A read of a queue returns either the element that a dequeue would take, or a list of all
+        // elements. The queue is empty if that element is nil or missing.
         ModelKind::Queue | ModelKind::Bag | ModelKind::Stack | ModelKind::PriorityQueue => {
             match returned {
                 RawValue::One(element) => Reply::Value(element),
@@ -119,10 +127,13 @@ fn balances(builder: &mut Builder, returned: RawValue) -> Result<Box<[(Key, i64)
     let mut balances = Vec::with_capacity(accounts.len());
     for (account, balance) in accounts {
         let account = account.into_value(builder);
+        // The keys of a JSON map are strings. `key_name` makes the account "7" of a read the same
+        // as the account 7 of a transfer.
         let name = key_name(builder.history_mut().value(account).clone());
         match balance {
-            // The account is left out of the reply, and the bank's model takes a missing account
-            // for an empty one. The line 0 means that the warning names no line.
+            // A balance of nil counts as 0: the account is left out of the reply, and the bank's
+            // model takes a missing account for an empty one. That is a guess, so it gets a
+            // warning. The argument 0 means that the warning names no line of the input.
             RawValue::One(Value::NIL) => builder.warn(WarningKind::Assumption, 0, || {
                 format!("a read returned nil as the balance of account {name}; it is counted as 0")
             }),

@@ -10,6 +10,11 @@
 //! `report/client.go` in etcd's `tests/robustness`, with embedded Go structs flattened. A program
 //! wrote these files, so only the fields that give an object its structure are required. Any other
 //! missing field stands for Go's zero value, or for `UNRECORDED`, a number that is not checked.
+//!
+//! A *revision* numbers the changes of etcd's whole store, and a key's *version* counts the writes
+//! of that key. A *form* is a parsed JSON value. Its method `get` returns a field, and `get_some`
+//! does the same but treats `null` as missing. `int(object, name, default)`, `text`, `flag` and
+//! `list` read optional fields.
 
 use std::io::BufRead;
 
@@ -115,8 +120,8 @@ impl Robustness {
             Some("txn") => Request::Txn(self.txn(required(input, "Txn")?)?),
             Some("leaseGrant") => {
                 let id = int(required(input, "LeaseGrant")?, "LeaseID", 0);
-                // A time to live of 0 means that it was not recorded, so early expiry is not
-                // checked.
+                // The files do not record the lease's time to live. A `ttl` of 0 says so, and the
+                // checker then does not test whether the lease expired early.
                 Request::LeaseGrant { id, ttl: 0 }
             }
             Some("leaseRevoke") => {
@@ -125,6 +130,7 @@ impl Robustness {
             Some("compact") => {
                 Request::Compact { revision: int(required(input, "Compact")?, "Revision", 0) }
             }
+            // A defragmentation changes no key, so the model has no request for it.
             Some("defragment") => Request::Other,
             _ => {
                 let known = "range, txn, leaseGrant, leaseRevoke, compact or defragment";
@@ -141,6 +147,7 @@ impl Robustness {
             "\0" => RangeEnd::Open,
             end => RangeEnd::Until(self.builder.key(Datum::text(end))),
         };
+        // As in etcd, a revision of 0 reads the current state, and a limit of 0 means no limit.
         let revision = int(object, "Revision", 0);
         // The tests read the current state only with linearizable reads.
         Range { key, end, revision, limit: int(object, "Limit", 0), serializable: false }
@@ -186,22 +193,24 @@ impl Robustness {
         }
     }
 
-    /// Parses an `Output`. Some errors are definite answers of the store, which can be checked.
-    /// After any other error, such as a timeout, the request may or may not have taken effect. The
-    /// exception is a request that only reads and has just a `ClientError`. It has no effect to be
-    /// in doubt about, so it counts as answered, with whatever the output has.
+    /// Parses an `Output`, which may report an error in `Error` or in `ClientError`.
     fn outcome(&mut self, request: &Request, output: &Form<'_>) -> Outcome {
         let error = text(output, "Error");
         let client_error = text(output, "ClientError");
-        // The files have errors only as texts, so etcd's messages are searched for in both fields.
+        // Some errors are definite answers of the store, which can be checked. The files have
+        // errors only as texts, so etcd's messages for those are searched for in both fields.
         let errors = format!("{error} {client_error}");
+        // After any other error, such as a timeout, the request may or may not have taken effect.
+        // The exception is a request that only reads and has just a `ClientError`. It has no effect
+        // to be in doubt about, so it counts as answered, with whatever the output has.
+        let is_in_doubt = || !error.is_empty() || (!client_error.is_empty() && may_write(request));
         let body = if errors.contains("has been compacted") {
             ReplyBody::Compacted
         } else if errors.contains("future rev") {
             ReplyBody::FutureRevision
         } else if errors.contains("lease not found") || errors.contains("lease already exists") {
             ReplyBody::LeaseRefused
-        } else if !error.is_empty() || (!client_error.is_empty() && may_write(request)) {
+        } else if is_in_doubt() {
             return Outcome::Unknown;
         } else {
             self.reply_body(request, output)
@@ -276,6 +285,7 @@ impl Robustness {
             client: self.client,
             key,
             end,
+            // A revision of 0 starts the watch at the time of its creation.
             revision: int(request, "Revision", 0),
             progress: if wants_progress { Progress::Wanted } else { Progress::NotWanted },
             previous: if wants_previous { Previous::Wanted } else { Previous::NotWanted },
@@ -289,6 +299,7 @@ impl Robustness {
     fn watch_response(&mut self, response: &Form<'_>) -> Result<WatchResponse, Malformed> {
         let events = list(response, "Events").iter().map(|event| self.watch_event(event));
         let is_progress = flag(response, "IsProgressNotify");
+        // A revision or a time of 0 means that it was not recorded.
         Ok(WatchResponse {
             events: events.collect::<Result<_, _>>()?,
             revision: int(response, "Revision", 0),
@@ -305,7 +316,9 @@ impl Robustness {
             "delete-operation" => Change::Delete,
             _ => return Err(event.expected("\"Type\": put-operation or delete-operation")),
         };
-        // A missing previous value counts as not recorded, not as a claim that there was none.
+        // `previous` has two levels of `Option`: `None` means not recorded, and `Some(None)` that
+        // the key did not exist before. A missing `PrevValue` does not show which, so it gives
+        // `None`.
         let previous = event.get_some("PrevValue").map(|state| Some(self.state_of_key(key, state)));
         let created = event.get("IsCreate").and_then(Form::bool);
         Ok(WatchEvent { key, change, revision: int(event, "Revision", 0), created, previous })
@@ -315,7 +328,8 @@ impl Robustness {
     fn prefix_end(&mut self, prefix: &str) -> RangeEnd {
         let mut end = prefix.to_string();
         while let Some(last) = end.pop() {
-            // The greatest character has no successor, so the one before it is raised instead.
+            // `nth(1)` is the next valid character. The greatest character has none, so it is
+            // dropped, and the character before it is raised instead.
             if let Some(successor) = (last..=char::MAX).nth(1) {
                 end.push(successor);
                 return RangeEnd::Until(self.builder.key(Datum::text(end)));
@@ -330,7 +344,8 @@ impl Robustness {
     }
 
     /// The field `Value` of an object. It is `{"Value": "2"}`, or `{"Hash": 123}` for a value of
-    /// more than 20 bytes. The checker only compares values, so the text `#123` can stand for that.
+    /// more than 20 bytes. The checker only compares values, so the text `#123` can stand for the
+    /// value with that hash. A missing field is the empty text, which is Go's zero value.
     fn value(&mut self, object: &Form<'_>) -> Value {
         let Some(value) = object.get("Value") else { return self.builder.value(Datum::text("")) };
         let datum = match value.get("Hash").and_then(Form::int) {

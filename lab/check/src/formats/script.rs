@@ -4,8 +4,9 @@
 //! meaning of a value such as `[7 1]` depends on the whole history (see [`super::survey`]). After
 //! the last event, [`super::replay`] converts the script to operations.
 //!
-//! The *survey* collects the evidence for that meaning. If it cannot tell whether `[7 1]` is the
-//! value 1 of the key 7 or a value by itself, both histories are built and checked. The input is
+//! The *survey* collects the evidence for that meaning. `[7 1]` is either the value 1 of the key 7
+//! (`Keys::Each`, a *keyed* history), or a value by itself (`Keys::One`). If the survey cannot tell
+//! which, and the history has no invocations, both histories are built and checked. The input is
 //! accepted if their verdicts agree. Otherwise the user must choose, because a guess could give the
 //! wrong verdict. The user must also choose if the input is too long to be checked twice.
 
@@ -28,8 +29,8 @@ use crate::recording::Recording;
 /// The number of events up to which two interpretations are compared by their verdicts.
 const COMPARED_EVENTS_MAX: usize = 5_000;
 
-/// The step budget for checking each of two interpretations. More steps would decide more levels,
-/// but delay the real check.
+/// The number of search steps for checking each of two interpretations. More steps would decide
+/// more consistency levels, but delay the real check.
 const COMPARISON_STEPS: u64 = 1_000_000;
 
 const EXPECTED_KEYS_OPTION: &str = "the meaning of a pair [a b], because the verdict depends on \
@@ -42,10 +43,10 @@ pub(super) struct Script {
     survey: Survey,
     events: Chunked<Event>,
     event_count: usize,
-    /// Whether any event is an invocation. Some histories, such as the POPL'17 examples, have
-    /// completions only, and so no real time.
+    /// Whether any event so far is an invocation. Some histories have completions only, and so do
+    /// not show which operations overlapped in real time.
     has_invocations: bool,
-    /// Whether the last event without a process was an invocation.
+    /// Whether the last *anonymous* event, which is one that names no process, was an invocation.
     has_open_anonymous_call: bool,
 }
 
@@ -99,13 +100,14 @@ impl Script {
             event.process = Some(self.anonymous_process(event.event_type)?);
         }
         self.survey.has_key_field |= event.key.is_some();
+        // The stage tells the survey whether the value is an argument, a result or both.
         let stage = match event.event_type {
             EventType::Invoke => Some(Stage::Invocation),
             // Without an invocation, even a failed operation has its function and its argument only
             // in this event.
             _ if !self.has_invocations => Some(Stage::CompletionOnly),
             EventType::Ok => Some(Stage::Completion),
-            // These have no value, and their invocation has been noted.
+            // These have no result, and the survey has seen the argument in their invocation.
             EventType::Fail | EventType::Info => None,
         };
         if let Some(stage) = stage {
@@ -133,13 +135,16 @@ impl Script {
 
     /// Builds the history.
     pub(super) fn finish(self, plan: &ReadPlan<'_>) -> Result<Recording, ImportError> {
+        // The user's choice takes precedence over the survey. `None` means that both meanings fit.
         let keys = match plan.keys.or_else(|| self.survey.keys()) {
-            // If the key has a field of its own, it is not also in the value.
+            // If the key has a field of its own, it is not also in the value, whatever was chosen.
             _ if self.survey.has_key_field => Keys::One,
             Some(keys) => keys,
             // A read is invoked with `[key nil]` if pairs contain keys, and with nil if they do
-            // not, so any read would have settled the question. This history therefore reads
-            // nothing, and both interpretations have the same verdict.
+            // not, so any read would have settled the question. This history therefore has no reads
+            // whose results could differ between the two meanings. If it has a compare-and-set, its
+            // value has the keyed form `[key [expected new]]`, or the survey would have ruled keys
+            // out.
             None if self.has_invocations => Keys::Each,
             None => return self.replay_both_ways(plan),
         };
@@ -152,6 +157,8 @@ impl Script {
         let first_line = self.events.first().map_or(1, |event| event.line);
         let ambiguous =
             ImportError::new(plan.format, Place::start_of(first_line), EXPECTED_KEYS_OPTION);
+        // The comparison copies all events, and builds and checks two histories before the real
+        // check begins. For a long input, the user is asked instead.
         if self.event_count > COMPARED_EVENTS_MAX {
             return Err(ambiguous);
         }
@@ -182,6 +189,7 @@ impl Script {
     }
 
     fn replay(mut self, keys: Keys, plan: &ReadPlan<'_>) -> Result<Recording, ImportError> {
+        // The replay needs the initial value, because a counter's read of nil stands for it.
         if let Some(initial) = &plan.options.initial {
             let initial = self.builder.value(initial.clone());
             self.builder.history_mut().initial = initial;
@@ -205,7 +213,8 @@ impl Script {
     }
 }
 
-/// Whether each consistency level holds, or `None` for a level that stays undecided.
+/// Whether each consistency level holds, or `None` for a level that stays undecided. `ladder`
+/// checks all levels, and lists them in a fixed order.
 fn verdicts(history: &History) -> Vec<Option<bool>> {
     let budget = Budget { steps_max: COMPARISON_STEPS, ..Budget::default() };
     let report = ladder::check(history, &budget);

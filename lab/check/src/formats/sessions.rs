@@ -1,10 +1,11 @@
 //! Builds a history from sessions of transactions without times, for the formats of dbcop and
-//! Plume.
+//! Plume, two checkers of isolation levels.
 //!
 //! A *session* is one client's sequence of transactions, and becomes a process. Nothing is known
 //! about the order of different sessions. So a transaction's position in the input serves as its
 //! time, and [`Clock::PerProcess`] keeps the checkers from comparing times across sessions. An
-//! *access* is one read or write of a transaction.
+//! *access* is one read or write of a transaction, and a *variable* is what these formats call a
+//! key.
 
 use super::options::Options;
 use super::{accesses, initial};
@@ -22,6 +23,7 @@ pub(super) enum Verb {
 /// A transaction as its parser found it.
 pub(super) struct Transaction {
     pub(super) accesses: Vec<Access>,
+    /// False if the transaction aborted, so that none of its writes took effect.
     pub(super) is_committed: bool,
     pub(super) line: u32,
 }
@@ -29,6 +31,7 @@ pub(super) struct Transaction {
 /// Collects the transactions of one history.
 pub(super) struct Sessions {
     builder: Builder,
+    /// The number that `begin_session` gives to the next session.
     next_session: i64,
     transaction_count: usize,
     /// Whether every transaction so far has exactly one access.
@@ -79,7 +82,8 @@ impl Sessions {
         let accesses: Box<[Access]> = transaction.accesses.into();
         self.all_are_single &= accesses.len() == 1;
         // The input has one list of accesses, with the results of its reads. So that list serves as
-        // both the call and the reply.
+        // both the call and the reply. An aborted transaction gets no reply, so its reads are not
+        // checked.
         let outcome = if transaction.is_committed {
             Outcome::Ok(Reply::Txn(accesses.clone()))
         } else {
@@ -103,26 +107,29 @@ impl Sessions {
     /// Builds the history. If every transaction has one access, and the user has chosen no other
     /// model, it is a history of plain registers, which more checkers understand.
     pub(super) fn finish(mut self, options: &Options) -> Recording {
-        // Start with the user's `--initial`, or with nil. `initial::choose` below expects that
-        // value to be in the history: it never sets the user's value, and can only change nil to 0.
+        // Every variable starts with the user's `--initial`, or with nil. `initial::choose` below
+        // may revise a nil, but does not store the user's value, so that is done here.
         let initial = self.builder.value(options.initial.clone().unwrap_or(Datum::Nil));
         let history = self.builder.history_mut();
         history.initial = initial;
         let mut workload = Workload::Model;
-        // Any other choice of model only prevents the conversion: the operations stay transactions
-        // on registers, because these formats can express nothing else.
+        // These formats can express only reads and writes of registers. So a user's choice of any
+        // other model is not applied: it only keeps the operations as transactions.
         let allows_registers = options.model.is_none_or(|model| model == ModelKind::Register);
         if self.all_are_single && allows_registers {
             for operation in &mut history.operations {
                 convert_to_register_operation(operation);
             }
             history.model = ModelKind::Register;
+            // This records that the operations were transactions, so that the isolation levels are
+            // still checked.
             workload = Workload::SingleAccess;
         }
-        // Histories in these formats often start with 0 and do not say so. So 0 replaces nil if the
-        // user gave no value, no read returned nil, and some read returned 0 from a variable to
-        // which no committed transaction wrote 0. The argument `None` is the file's own initial
-        // value, which these formats cannot declare.
+        // Histories in these formats often start with 0 and do not say so. A correct read of that 0
+        // would be reported as a value that nobody wrote. So 0 replaces nil if the user gave no
+        // value, no read returned nil, and some read returned a 0 that no committed transaction
+        // wrote to its variable. `None` says that the file declares no initial value: these formats
+        // cannot.
         initial::choose(&mut self.builder, options.initial.as_ref(), None);
         let initial_declared = options.initial.is_some();
         Recording { workload, initial_declared, ..self.builder.finish().into() }
@@ -137,7 +144,7 @@ fn convert_to_register_operation(operation: &mut Operation) {
     let (call, reply) = match access.kind {
         AccessKind::Write(value) => (Call::Write(value), Reply::Done),
         AccessKind::Read(Some(value)) => (Call::Read, Reply::Value(value)),
-        // A failed read has no result.
+        // Only a read without a result is left (see `failed_read`). `Done` agrees with every state.
         _ => (Call::Read, Reply::Done),
     };
     operation.call = call;
