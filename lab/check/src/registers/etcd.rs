@@ -32,6 +32,8 @@ use crate::etcd::*;
 use crate::history::{
     Call, Clock, Datum, History, Key, NEVER, Operation, Outcome, Reply as AnyReply, Value,
 };
+use crate::linearizable::revisions::origin;
+use crate::model::store::Origin;
 
 /// Converts a history of etcd's store.
 pub(super) fn registers(history: &History) -> Registers {
@@ -56,11 +58,16 @@ pub(super) fn registers(history: &History) -> Registers {
 struct KnownChanges {
     /// The changes of each key with their revisions, ascending.
     by_key: HashMap<Key, Vec<(i64, Change)>, foldhash::fast::FixedState>,
+    /// The revision at which the history found the store, or 0 if the store was new.
+    initial_revision: i64,
 }
 
 impl KnownChanges {
     fn of(history: &History) -> KnownChanges {
         let mut known = KnownChanges::default();
+        if let Origin::Unknown(revision) = origin(history) {
+            known.initial_revision = revision;
+        }
         for operation in &history.operations {
             if let Call::Etcd(request) = &operation.call
                 && let Some(AnyReply::Etcd(reply)) = operation.reply()
@@ -291,7 +298,9 @@ impl Conversion<'_> {
             self.count_loss();
         }
         for pair in &found.pairs {
-            if is_recorded(pair.modified) {
+            // A pair from before the history has no write, so a read of it would look like a read
+            // of a value that nobody wrote.
+            if is_recorded(pair.modified) && pair.modified > self.changes.initial_revision {
                 let value = self.written_at(pair.modified);
                 self.add_read(pair.key, value);
             } else {
@@ -374,5 +383,50 @@ impl Conversion<'_> {
 
     fn intern(&mut self, datum: Datum) -> Value {
         Value(self.registers.history.values.intern(datum))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::builder::Builder;
+    use crate::history::ModelKind;
+
+    /// Converts a history in which one client runs `steps` one after another.
+    fn convert(mut builder: Builder, key: Key, steps: Vec<(Request, Reply)>) -> Registers {
+        let process = builder.process(Datum::Int(0));
+        for (index, (request, reply)) in steps.into_iter().enumerate() {
+            let invoked = 2 * index as i64;
+            builder.push(Operation {
+                process,
+                key,
+                call: Call::Etcd(request.into()),
+                outcome: Outcome::Ok(AnyReply::Etcd(reply.into())),
+                invoked,
+                completed: invoked + 1,
+                id: index as u64,
+                line: 0,
+            });
+        }
+        registers(&builder.finish())
+    }
+
+    fn read(key: Key, value: Value, modified: i64) -> (Request, Reply) {
+        let range =
+            Range { key, end: RangeEnd::Single, revision: 0, limit: 0, serializable: false };
+        let pair = KeyValue { key, value, create: modified, modified, version: 1, lease: 0 };
+        let found = RangeReply { pairs: Box::new([pair]), count: 1 };
+        (Request::Range(range), Reply { revision: modified, body: ReplyBody::Range(found) })
+    }
+
+    #[test]
+    fn a_read_of_a_pair_from_before_the_history_is_a_loss() {
+        let mut builder = Builder::new("old", "none", ModelKind::Etcd);
+        let key = builder.key(Datum::text("a"));
+        let value = builder.value(Datum::Int(1));
+        // Only the first pair can be older than the history.
+        let converted = convert(builder, key, vec![read(key, value, 5), read(key, value, 6)]);
+        assert_eq!(converted.origin, vec![1_u32]);
+        assert_eq!(converted.cut, 1);
     }
 }
