@@ -192,8 +192,10 @@ impl Conversion<'_> {
     fn answered(&mut self, request: &Request, reply: &Reply) {
         let revision = reply.revision;
         match (request, &reply.body) {
-            // The body needs no check. etcd's refusal of a put has no revision, so the method `put`
-            // adds no write for it, and counts a loss.
+            // A refused request wrote nothing.
+            (_, ReplyBody::LeaseRefused | ReplyBody::Compacted | ReplyBody::FutureRevision) => {
+                self.count_loss();
+            }
             (Request::Put(put), _) => self.put(put, revision),
             (Request::Range(range), ReplyBody::Range(found)) => self.range(range, found, revision),
             (Request::Delete(range), ReplyBody::Deleted(count)) => {
@@ -205,9 +207,31 @@ impl Conversion<'_> {
                 let branch = if *succeeded { &txn.then } else { &txn.otherwise };
                 self.branch(branch, replies, revision);
             }
-            // A refusal, a reply that says too little, or the revocation of a lease, which deletes
-            // keys that only the store knows.
+            (Request::Txn(txn), _) => self.unknown_branch(txn, revision),
+            // A reply that says too little, or the revocation of a lease, which deletes keys that
+            // only the store knows.
             _ => self.count_loss(),
+        }
+    }
+
+    /// Converts an answered transaction whose reply does not say which branch ran. A read may have
+    /// returned the pair of one of its puts, and then needs that put as a write.
+    fn unknown_branch(&mut self, txn: &Txn, revision: i64) {
+        self.count_loss();
+        // Both branches may have the same put, but the checkers need unique writes.
+        let mut seen = hashbrown::HashSet::with_hasher(foldhash::fast::FixedState::default());
+        for step in txn.then.iter().chain(&txn.otherwise) {
+            let TxnOp::Put(put) = step else { continue };
+            if !seen.insert((put.key, put.value)) {
+                continue;
+            }
+            let change = (revision, Change::Put(put.value));
+            if !is_recorded(revision) {
+                self.unanswered_put(put);
+            } else if self.changes.last_up_to(put.key, revision) == Some(change) {
+                let value = self.written_at(revision);
+                self.add(put.key, Call::Write(value), Outcome::Unknown);
+            }
         }
     }
 
@@ -267,6 +291,8 @@ impl Conversion<'_> {
 
     fn put(&mut self, put: &Put, revision: i64) {
         if !is_recorded(revision) {
+            // A read may have returned the pair of this put, and then needs a write.
+            self.unanswered_put(put);
             self.count_loss();
             return;
         }
@@ -428,5 +454,35 @@ mod tests {
         let converted = convert(builder, key, vec![read(key, value, 5), read(key, value, 6)]);
         assert_eq!(converted.origin, vec![1_u32]);
         assert_eq!(converted.cut, 1);
+    }
+
+    #[test]
+    fn a_put_with_an_incomplete_reply_explains_its_read() {
+        for (is_txn, revision) in [(true, 2), (true, 0), (false, 0)] {
+            let mut builder = Builder::new("incomplete", "none", ModelKind::Etcd);
+            let key = builder.key(Datum::text("a"));
+            let value = builder.value(Datum::Int(1));
+            let put = Put { key, value, lease: 0 };
+            let write = if is_txn {
+                let txn = Txn {
+                    compares: Box::new([]),
+                    then: Box::new([TxnOp::Put(put)]),
+                    otherwise: Box::new([]),
+                };
+                let body = ReplyBody::Txn { succeeded: None, replies: Default::default() };
+                (Request::Txn(txn), Reply { revision, body })
+            } else {
+                (Request::Put(put), Reply { revision, body: ReplyBody::Nothing })
+            };
+            // This read shows that the store was new.
+            let (request, _) = read(key, value, 2);
+            let empty = RangeReply { pairs: Box::new([]), count: 0 };
+            let first = (request, Reply { revision: 1, body: ReplyBody::Range(empty) });
+            let converted = convert(builder, key, vec![first, write, read(key, value, 2)]);
+            let operations = &converted.history.operations;
+            let Call::Write(written) = operations[1].call else { panic!("the put is missing") };
+            assert_eq!(operations[2].outcome, Outcome::Ok(AnyReply::Value(written)));
+            assert_eq!(converted.cut, 1);
+        }
     }
 }
