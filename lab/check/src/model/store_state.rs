@@ -152,9 +152,9 @@ impl Store {
     }
 
     fn on_range(&mut self, names: &Names, range: &Range, body: Option<&ReplyBody>) -> Checked {
-        // A request for revision 0 asks for the current revision.
+        // A request for a revision of 0 or less asks for the current revision.
         let is_future = range.revision > self.revision;
-        let is_current = range.revision == 0 || range.revision == self.revision;
+        let is_current = range.revision <= 0 || range.revision == self.revision;
         match body {
             Some(ReplyBody::FutureRevision) if !is_future => Err(Mismatch(format!(
                 "revision {} was refused as future, but the store is at {}",
@@ -560,5 +560,23 @@ mod tests {
         assert_eq!(store.clone().range(&names, &range, &reply), Ok(()));
         // With room for a second pair, the reply must have `c`.
         assert!(store.range(&names, &Range { limit: 2, ..range }, &reply).is_err());
+    }
+
+    #[test]
+    fn a_read_at_a_negative_revision_is_checked_as_current() {
+        let mut builder = Builder::new("negative", "none", ModelKind::Etcd);
+        let key = builder.key(Datum::text("a"));
+        let [one, two] = [1, 2].map(|number| builder.value(Datum::Int(number)));
+        let names = Names::new(&builder.finish());
+        let mut store = Store::new(&names, Origin::Fresh);
+        store.apply(&names, &Request::Put(Put { key, value: one, lease: 0 }), None).unwrap();
+
+        let range =
+            Range { key, end: RangeEnd::Single, revision: -1, limit: 0, serializable: false };
+        for (value, is_right) in [(one, true), (two, false)] {
+            let pair = KeyValue { key, value, create: 2, modified: 2, version: 1, lease: 0 };
+            let body = ReplyBody::Range(RangeReply { pairs: Box::new([pair]), count: 1 });
+            assert_eq!(store.on_range(&names, &range, Some(&body)).is_ok(), is_right);
+        }
     }
 }
