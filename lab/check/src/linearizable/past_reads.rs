@@ -91,18 +91,59 @@ impl ChangeLog {
         let record = newest_first.find(|record| record.key == key && record.revision <= revision);
         // Without a record, the key still had its contents from before the history. The log does
         // not know those, so any reply passes.
-        let Some(Record { slot, revision: changed, .. }) = record else { return Ok(()) };
+        let Some(Record { slot, .. }) = record else { return Ok(()) };
         // The reply to a read of a single key has one pair if the key existed, and none otherwise.
+        // The revision of a record need not be that of a change, because `record_all` also records
+        // untouched keys. So the messages do not name it.
         match (slot, read.reply.pairs.first()) {
             (Slot::Present(entry), Some(pair)) => agrees(entry, pair),
-            (Slot::Present(_), None) => Err(Mismatch(format!(
-                "a key written at revision {changed} is missing at {revision}"
+            (Slot::Present(entry), None) => Err(Mismatch(format!(
+                "a key written at revision {} is missing at {revision}",
+                entry.modified
             ))),
             (Slot::Absent, Some(_)) => Err(Mismatch(format!(
-                "a key deleted at revision {changed} is answered at {revision}"
+                "a key is answered that was not there at revision {revision}"
             ))),
             // An unknown key may be from before the history, so any reply can be right.
             (Slot::Absent, None) | (Slot::Unknown, _) => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::builder::Builder;
+    use crate::etcd::{KeyValue, Put};
+    use crate::history::{Datum, ModelKind};
+    use crate::model::store::Origin;
+
+    #[test]
+    fn a_mismatch_names_no_change_that_did_not_happen() {
+        let mut builder = Builder::new("past", "none", ModelKind::Etcd);
+        let [a, b, c] = ["a", "b", "c"].map(|name| builder.key(Datum::text(name)));
+        let value = builder.value(Datum::Int(1));
+        let names = Names::new(&builder.finish());
+        let mut store = Store::new(&names, Origin::Fresh);
+        for key in [a, b] {
+            store.apply(&names, &Request::Put(Put { key, value, lease: 0 }), None).unwrap();
+        }
+        let mut log = ChangeLog::default();
+        log.record_all(&names, &store);
+        let problem = |key: Key, reply: RangeReply| {
+            let range =
+                Range { key, end: RangeEnd::Single, revision: 3, limit: 0, serializable: false };
+            log.check(&PastRead { range: &range, reply: &reply }).unwrap_err()
+        };
+
+        let pair = KeyValue { key: c, value, create: 2, modified: 2, version: 1, lease: 0 };
+        assert_eq!(
+            problem(c, RangeReply { pairs: Box::new([pair]), count: 1 }),
+            Mismatch("a key is answered that was not there at revision 3".into())
+        );
+        assert_eq!(
+            problem(a, RangeReply { pairs: Box::new([]), count: 0 }),
+            Mismatch("a key written at revision 2 is missing at 3".into())
+        );
     }
 }
