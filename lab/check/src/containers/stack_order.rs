@@ -93,8 +93,8 @@ const CANDIDATE: i64 = 0;
 struct Remaining {
     /// The end of each remaining element's stay. This tree also records which elements remain.
     stay_ends: MaxTree,
-    /// The start of each push that is not yet early enough. It is negated, because the tree finds
-    /// large numbers.
+    /// The start of each push that is not yet early enough. Its bits are inverted, because the tree
+    /// finds large numbers. Negation would also reverse the order, but overflows for `i64::MIN`.
     push_starts: MaxTree,
     /// The end of each pop that is not yet late enough.
     pop_ends: MaxTree,
@@ -110,7 +110,7 @@ impl Remaining {
     fn new(elements: &[&Element]) -> Remaining {
         Remaining {
             stay_ends: MaxTree::of(elements.iter().map(|element| element.take_time.start)),
-            push_starts: MaxTree::of(elements.iter().map(|element| -element.put_time.start)),
+            push_starts: MaxTree::of(elements.iter().map(|element| !element.put_time.start)),
             pop_ends: MaxTree::of(elements.iter().map(|element| element.take_time.end)),
             is_pushed_early: vec![false; elements.len()],
             is_popped_late: vec![false; elements.len()],
@@ -131,10 +131,10 @@ impl Remaining {
 
     /// An element that can be the bottom of `period`, whose elements are those in `range`.
     fn find_bottom(&mut self, range: Range<usize>, period: Interval) -> Option<usize> {
-        // The first loop finds the pushes that start by the start of the period: `-push >= -start`
+        // The first loop finds the pushes that start by the start of the period: `!push >= !start`
         // means `push <= start`. The second finds the pops that last until its end. An element
         // becomes a candidate when it has passed both tests, which may be in different calls.
-        while let Some(index) = self.push_starts.first_at_least(range.clone(), -period.start) {
+        while let Some(index) = self.push_starts.first_at_least(range.clone(), !period.start) {
             self.push_starts.set(index, ABSENT);
             self.is_pushed_early[index] = true;
             if self.is_popped_late[index] {
@@ -156,5 +156,24 @@ impl Remaining {
         self.stay_ends.set(index, ABSENT);
         self.candidates.set(index, ABSENT);
         self.cover.remove(element);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::Value;
+
+    #[test]
+    fn a_push_may_start_at_the_smallest_time() {
+        let element = Element {
+            value: Value(1),
+            put: 0,
+            take: Some(1),
+            put_time: Interval { start: i64::MIN, end: 1 },
+            take_time: Interval { start: 5, end: 6 },
+        };
+        let steps = nest(&[&element]).unwrap();
+        assert!(matches!(steps[..], [Step::Push(0), Step::Pop(0)]));
     }
 }
