@@ -16,7 +16,7 @@
 //! An operation is named by its *position*, which is its index in the history.
 
 use crate::budget::Budget;
-use crate::history::{Call, History, ModelKind, NEVER, Operation, Outcome, Time};
+use crate::history::{Call, History, ModelKind, NEVER, Operation, Outcome, Reply, Time};
 use crate::linearizable;
 use crate::sort;
 use crate::verdict::{Evidence, Level, Verdict};
@@ -247,6 +247,8 @@ fn violating_prefix(
 ) -> Option<Vec<u32>> {
     let at = |i: u32| &history.operations[i as usize];
     let saw_value = |i: u32| at(i).is_ok() && needed_value(at(i)).is_some();
+    let is_failed_comparison = |i: u32| matches!(at(i).outcome, Outcome::Ok(Reply::Flag(false)));
+    let saw_state = |i: u32| saw_value(i) || is_failed_comparison(i);
     let mut ends: Vec<Time> =
         kept.iter().filter(|&&i| saw_value(i)).map(|&i| at(i).completed).collect();
     ends.sort_unstable();
@@ -254,12 +256,30 @@ fn violating_prefix(
     for end in ends {
         let prefix: Vec<u32> = kept.iter().copied().filter(|&i| at(i).invoked <= end).collect();
         // A read that is still in flight at `end` may have seen a write that is cut off. The read
-        // would then look wrong, and the prefix would prove nothing.
-        let has_open_read = prefix.iter().any(|&i| at(i).completed > end && saw_value(i));
+        // would then look wrong, and the prefix would prove nothing. A failed comparison has read
+        // the register too, although its reply does not say which value it found.
+        let has_open_read = prefix.iter().any(|&i| at(i).completed > end && saw_state(i));
         let removes_something = prefix.len() < kept.len();
         if removes_something && !has_open_read && trial(&prefix) {
             return Some(prefix);
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::generate::Script;
+
+    /// The comparison may have failed because of the write of 2, which a cut at time 4 would drop.
+    #[test]
+    fn a_prefix_does_not_cut_through_a_failed_comparison() {
+        let script = Script::new().write("a", "x", 1).at(0, 1);
+        let script = script.cas("b", "x", 1, 3).at(2, 10).cas("c", "x", 1, 1).at(3, 4);
+        let mut history =
+            script.write("d", "x", 2).at(5, 30).read("e", "x", 1).at(11, 12).history();
+        history.operations[1].outcome = Outcome::Ok(Reply::Flag(false));
+        assert_eq!(violating_prefix(&history, &[0, 1, 2, 3, 4], &mut |_: &[u32]| true), None);
+    }
 }
