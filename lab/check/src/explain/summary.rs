@@ -67,7 +67,13 @@ fn reason_is_sentence(history: &History, level: Level, evidence: &Evidence) -> b
 fn reason_names_process(history: &History, evidence: &Evidence) -> bool {
     let mut cited = evidence.operations.iter().map(|&i| &history.operations[i as usize]);
     evidence.operations.is_empty()
-        || cited.any(|operation| evidence.reason.contains(&words::who(history, operation)))
+        || cited.any(|operation| mentions(&evidence.reason, &words::who(history, operation)))
+}
+
+/// Whether `reason` contains the whole name `who`. "process 10" does not mention "process 1".
+fn mentions(reason: &str, who: &str) -> bool {
+    let continues_name = |letter: char| letter.is_alphanumeric() || matches!(letter, '-' | '_');
+    reason.match_indices(who).any(|(at, _)| !reason[at + who.len()..].starts_with(continues_name))
 }
 
 /// Builds a sentence from the cited operations and the *steps* of the evidence, each of which puts
@@ -116,4 +122,16 @@ fn against_real_time(history: &History, evidence: &Evidence) -> Option<String> {
     let early = history.operations.get(edge.after as usize)?;
     let did = format!("{} {}", words::who(history, late), words::did(history, late));
     Some(format!("{did} after {} had completed", words::the(history, early)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::mentions;
+
+    #[test]
+    fn a_longer_name_is_another_process() {
+        assert!(!mentions("process 10 read 1", "process 1"));
+        assert!(mentions("process 10 missed process 1's write", "process 1"));
+        assert!(mentions("it was read by process 1", "process 1"));
+    }
 }
