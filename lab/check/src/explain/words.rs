@@ -5,7 +5,7 @@
 //! sentence stays readable. If a history has only one, unnamed object, its key is left out.
 //!
 //! The texts come from an input file and go to a terminal, which would obey control characters in
-//! them. So the control characters in keys and values are escaped.
+//! them. So the control characters in keys, values and process names are escaped.
 
 use crate::etcd::{ReplyBody, Request};
 use crate::history::{
@@ -23,7 +23,7 @@ const MEMBERS_SHOWN: usize = 8;
 
 /// Who did an operation: "process 4".
 pub fn who(history: &History, operation: &Operation) -> String {
-    format!("process {}", history.process(operation.process))
+    format!("process {}", escaped(history.process(operation.process)))
 }
 
 /// The process and what it did: "process 4 read x=1".
@@ -238,7 +238,12 @@ pub fn key(history: &History, key: Key) -> String {
 
 /// A key as the input names it, without quotes, and with its control characters escaped.
 fn bare_key(history: &History, key: Key) -> String {
-    let name = history.key(key).to_string();
+    escaped(history.key(key))
+}
+
+/// A name without quotes, and with its control characters escaped.
+fn escaped(name: &Datum) -> String {
+    let name = name.to_string();
     if name.contains(char::is_control) { name.escape_debug().to_string() } else { name }
 }
 
@@ -452,5 +457,11 @@ mod tests {
         let history = read_all(text.as_bytes(), "escape", &Options::default()).unwrap().remove(0);
         let sentence = super::did(&history, &history.operations[0]);
         assert!(sentence.contains("[2J") && !sentence.contains('\u{1b}'), "{sentence:?}");
+    }
+
+    #[test]
+    fn control_characters_in_a_process_name_are_escaped() {
+        let history = crate::generate::Script::new().write("\u{1b}[2J", "x", 1).history();
+        assert_eq!(super::who(&history, &history.operations[0]), r"process \u{1b}[2J");
     }
 }
