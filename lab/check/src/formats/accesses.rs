@@ -66,6 +66,8 @@ fn access_from_form(
     let mut intern = |form: &Form<'_>| RawValue::from_form(builder, form, text).into_value(builder);
     let kind = match (name, &value.kind) {
         (Some("r" | "read"), Kind::Nil) => AccessKind::Read(None),
+        // A set is parsed as a list too, because the model is not known yet. As a limitation, a
+        // register's read of `#{1 2}` thus becomes `[1 2]`, and does not match the set's write.
         (Some("r" | "read"), Kind::Seq(members)) => {
             survey.has_txn_list_reads = true;
             AccessKind::ReadList(Some(members.iter().map(intern).collect()))
@@ -195,6 +197,11 @@ pub(super) fn convert_to_registers(history: &mut History) -> bool {
     if history.operations.is_empty() || !all_are_single {
         return false;
     }
+    // A register has no append, and the conversion would turn one into a read.
+    let is_append = |access: &Access| matches!(access.kind, AccessKind::Append(_));
+    if history.operations.iter().filter_map(|op| single_access(&op.call)).any(is_append) {
+        return false;
+    }
     history.model = ModelKind::Register;
     for operation in &mut history.operations {
         // The check above has shown that every operation has such an access.
@@ -202,8 +209,7 @@ pub(super) fn convert_to_registers(history: &mut History) -> bool {
         operation.key = access.key;
         operation.call = match access.kind {
             AccessKind::Write(value) => Call::Write(value),
-            // The caller converts only a history whose model has no lists, so no append is
-            // expected.
+            // Appends were ruled out above.
             _ => Call::Read,
         };
         if let Outcome::Ok(reply) = &mut operation.outcome {
@@ -250,5 +256,17 @@ mod tests {
             formats::read_all(text.as_bytes(), "mixed", &Options::default()).unwrap().remove(0);
         let reads = words::did(&history, &history.operations[0]);
         assert!(reads.contains("x=[]") && !reads.contains("z=[]"), "{reads}");
+    }
+
+    #[test]
+    fn an_append_is_not_converted_to_a_read() {
+        use crate::history::{Access, AccessKind, Call, Value};
+
+        let mut history = crate::generate::Script::new().write("p", "x", 1).history();
+        let append =
+            Access { key: history.operations[0].key, kind: AccessKind::Append(Value::NIL) };
+        history.operations[0].call = Call::Txn(vec![append].into());
+        assert!(!super::convert_to_registers(&mut history));
+        assert!(matches!(history.operations[0].call, Call::Txn(_)));
     }
 }
