@@ -154,9 +154,8 @@ pub(super) fn reply(
         };
         return Ok(Reply { revision, body });
     }
-    let has_range_result = || object.get("pairs").is_some() || object.get("count").is_some();
     let body = match request {
-        Request::Range(_) if has_range_result() => ReplyBody::Range(range_reply(builder, object)?),
+        Request::Range(_) if has_pairs(object)? => ReplyBody::Range(range_reply(builder, object)?),
         Request::Delete(_) => ReplyBody::Deleted(number(object, "deleted", UNRECORDED)?),
         Request::Txn(_) => ReplyBody::Txn {
             replies: array(builder, object, "replies", txn_reply)?,
@@ -174,14 +173,20 @@ fn txn_reply(builder: &mut Builder, form: &Form<'_>) -> Result<TxnReply, Malform
     let (name, body) = single_entry(form, EXPECTED_IN_TXN)?;
     fields::check(&fields::REPLY, body)?;
     Ok(match name {
-        "range" => TxnReply::Range(range_reply(builder, body)?),
-        "put" => TxnReply::Put,
+        "range" if has_pairs(body)? => TxnReply::Range(range_reply(builder, body)?),
+        // `Put` is the only reply without a result, so it also stands for an unrecorded read.
+        "range" | "put" => TxnReply::Put,
         "delete" => TxnReply::Deleted(number(body, "deleted", UNRECORDED)?),
         _ => return Err(form.expected(EXPECTED_IN_TXN)),
     })
 }
 
-/// The result of a read. Missing `pairs` count as none, also if the reply has a `count`.
+/// Whether the pairs that a read returned are known. A `count` of 0 shows that there were none.
+fn has_pairs(reply: &Form<'_>) -> Result<bool, Malformed> {
+    Ok(reply.get("pairs").is_some() || number(reply, "count", UNRECORDED)? == 0)
+}
+
+/// The result of a read whose pairs are known.
 fn range_reply(builder: &mut Builder, object: &Form<'_>) -> Result<RangeReply, Malformed> {
     let pairs = array(builder, object, "pairs", key_value)?;
     Ok(RangeReply { pairs, count: number(object, "count", UNRECORDED)? })
@@ -348,4 +353,22 @@ fn array<T, Members: FromIterator<T>>(
         }
     };
     members.iter().map(|member| parse_member(builder, member)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::formats::form::{Notation, parse};
+
+    #[test]
+    fn omitted_pairs_are_known_only_from_a_count_of_zero() {
+        for (text, is_known) in [
+            (r#"{"count":1}"#, false),
+            (r#"{"revision":2}"#, false),
+            (r#"{"count":0}"#, true),
+            (r#"{"pairs":[],"count":1}"#, true),
+        ] {
+            let reply = parse(text, Notation::Json).unwrap();
+            assert_eq!(super::has_pairs(&reply), Ok(is_known), "{text}");
+        }
+    }
 }
