@@ -63,7 +63,7 @@ pub fn detect(head: &[u8]) -> Result<Format, ImportError> {
         // dbcop's text starts with a bracket too (`[x:=1]`), so it must be tried before JSON and
         // EDN.
         _ if dbcop_text::recognizes(content) || plume::recognizes(content) => Ok(Format::Dbcop),
-        Some(b'{' | b'[') => detect_in_brackets(content),
+        Some(b'{' | b'[') => detect_in_brackets(text, preamble.length),
         _ if is_jepsen_log(content) => Ok(Format::JepsenLog),
         _ => {
             let quoted = found(&String::from_utf8_lossy(content));
@@ -115,8 +115,10 @@ fn is_jepsen_log(head: &[u8]) -> bool {
     lines.any(|line| jepsen_log::is_event(line) || line.contains("jepsen."))
 }
 
-/// Tells EDN from JSON by the first key inside the brackets: `:process` or `"process"`.
-fn detect_in_brackets(content: &[u8]) -> Result<Format, ImportError> {
+/// Tells EDN from JSON by the first key inside the brackets: `:process` or `"process"`. The
+/// brackets begin at the offset `start` of `text`.
+fn detect_in_brackets(text: &[u8], start: usize) -> Result<Format, ImportError> {
+    let content = &text[start..];
     let is_opening = |byte: &u8| byte.is_ascii_whitespace() || b"[{(,".contains(byte);
     let first_key = content.iter().take_while(|byte| is_opening(byte)).count();
     match content.get(first_key) {
@@ -127,7 +129,7 @@ fn detect_in_brackets(content: &[u8]) -> Result<Format, ImportError> {
         Some(b'"') => Ok(detect_json(content)),
         Some(_) => {
             let expected = "a key: a keyword (EDN) or a name in quotes (JSON)";
-            Err(error_after(&content[..first_key], expected))
+            Err(error_after(&text[..start + first_key], expected))
         }
     }
 }
@@ -186,4 +188,15 @@ fn values_of<'a>(json: &'a str, name: &str) -> Vec<&'a str> {
         }
     }
     values
+}
+
+#[cfg(test)]
+mod tests {
+    use super::detect;
+
+    #[test]
+    fn the_place_of_a_bad_key_counts_the_lines_before_it() {
+        let error = detect(b"\n\n{foo").unwrap_err();
+        assert_eq!((error.place.line, error.place.column), (3, 2));
+    }
 }
