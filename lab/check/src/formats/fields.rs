@@ -47,8 +47,9 @@ const SYNONYMS: &[(&str, &str)] = &[
 ];
 
 /// Additional fields that many histories have. They are never taken for mistakes, even if a schema
-/// has a similar name.
-const HARMLESS: &[&str] = &["time", "index", "error", "node", "line", "link", "position", "final?"];
+/// has a similar name. For example, a watch event may have a pair's `create` and no `created`.
+const HARMLESS: &[&str] =
+    &["time", "index", "error", "node", "line", "link", "position", "final?", "create"];
 
 /// An operation in our own format.
 pub(super) const OPERATION: Schema = Schema {
@@ -265,5 +266,11 @@ mod tests {
         assert_eq!(HEADER.meant("intial"), Some("initial"));
         assert_eq!(HEADER.meant("modle"), Some("model"));
         assert_eq!(EVENT.meant("node"), None);
+    }
+
+    #[test]
+    fn a_watch_event_may_have_the_create_revision_of_its_pair() {
+        assert_eq!(WATCH_EVENT.meant("create"), None);
+        assert_eq!(WATCH_EVENT.meant("craeted"), Some("created"));
     }
 }
