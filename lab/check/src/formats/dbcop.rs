@@ -46,6 +46,8 @@ pub(super) fn read(
         // The splitter does not return the outermost array of an input, but each of its members.
         // So an array here is one bare session, and not the array of all sessions.
         if form.seq().is_some() {
+            // `OPERATIONS_MAX` is not applied to bare sessions. Release 0.4 read any number of
+            // them, and a history that it read must stay readable.
             add_session(&mut bare_sessions, &form, piece.place.line).map_err(locate)?;
         } else {
             let sessions = parse_history(&form, name, piece.place.line).map_err(locate)?;

@@ -18,7 +18,8 @@ use crate::history::{Call, History, Key, Operation, Outcome, Reply, Value};
 
 /// Repeats each drain of unknown outcome once for every element that it can have taken.
 /// A drain has already been stored as one `Call::Dequeue`, so only its line in the input tells it
-/// from a plain dequeue. `drain_lines` has the numbers of those lines.
+/// from a plain dequeue. `drain_lines` has the numbers of those lines. As a limitation, a dequeue
+/// of unknown outcome that shares its line with a drain is repeated too, which can hide a loss.
 pub(super) fn expand_unanswered(history: &mut History, drain_lines: &[u32]) {
     let drain_lines: HashSet<u32, FixedState> = drain_lines.iter().copied().collect();
     let is_unanswered_drain = |operation: &Operation| {
