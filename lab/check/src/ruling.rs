@@ -3,6 +3,11 @@
 //!
 //! An [`Assessment`] judges every level, and may search for a long time for levels that nobody
 //! asked about. A test harness needs one answer, so a [`Ruling`] runs only the check that gives it.
+//! If the requirement has no check of its own, the ruling falls back on a whole assessment.
+//!
+//! A *model* gives the legal replies of a kind of object, such as a register or a set. Two
+//! workloads have none: an echo service and a Kafka-style log. Their operations are stored like
+//! those of a model, but only for display, so a check by the model must first ask `has_model`.
 
 use std::time::Duration;
 
@@ -60,7 +65,8 @@ impl Ruling {
             Requirement::Level(level) => level_verdict(recording, level, budget),
             Requirement::Guarantee(guarantee) => guarantee_verdict(recording, guarantee, budget),
         };
-        // `without_success` takes precedence, because a dead store would pass every check.
+        // A dead store would pass every check. So if no operation succeeded, the unknown verdict of
+        // `without_success` replaces `verdict`. If both are `None`, the requirement does not apply.
         let Some(verdict) = without_success(history).or(verdict) else {
             return Ruling::new(None, format!("{title} does not apply to {}", recording.read_as()));
         };
@@ -68,7 +74,8 @@ impl Ruling {
             (Verdict::Unknown(why), _) => {
                 Ruling::new(None, format!("cannot decide {title}: {}", why.progress))
             }
-            // A history that shows too little can refute a requirement, but cannot confirm it.
+            // A history that shows too little can refute a requirement, but cannot confirm it. For
+            // example, a store that refused all writes had nothing to lose.
             (Verdict::Holds(_), _) if let Some(doubt) = recording.doubt() => {
                 Ruling::new(None, format!("cannot decide {title}: {doubt}"))
             }
@@ -76,6 +83,7 @@ impl Ruling {
             (Verdict::Holds(_), Requirement::Guarantee(_)) => {
                 Ruling::new(Some(true), format!("satisfies {title}"))
             }
+            // Only a model has the terms in which `explain` describes a violated level.
             (Verdict::Violated(evidence), Requirement::Level(level)) if recording.has_model() => {
                 Ruling::violated_level(history, level, title, &evidence)
             }
@@ -140,7 +148,9 @@ fn level_verdict(recording: &Recording, level: Level, budget: &Budget<'_>) -> Op
         return Some(verdict);
     }
     let assessment = Assessment::of(recording, budget);
-    // A level may hold by implication without having a finding of its own.
+    // A *finding* is the assessment's verdict on one level. A level may hold without having one,
+    // because a stronger level implies it. In all other cases the finding is needed, for its
+    // evidence or for the reason why the verdict is unknown.
     if assessment.decided(Requirement::Level(level)) == Some(true) {
         return Some(Verdict::holds());
     }
@@ -167,13 +177,13 @@ fn check_level_alone(recording: &Recording, level: Level, budget: &Budget<'_>) -
             // `WHERE` clause. These transactions name their keys, so the two agree.
             let level = if level == Level::RepeatableRead { Level::Serializable } else { level };
             match Judge::new(history, budget).level(level) {
-                // A stronger level that holds may still decide it.
+                // The assessment may still find that a stronger level holds, and so this one too.
                 Verdict::Unknown(_) => None,
                 decided => Some(decided),
             }
         }
-        // Of the models of transactions only the bank gets this far. It has a checker of its own,
-        // which the assessment runs.
+        // The guard excludes the bank, the only model of transactions that the previous arm leaves.
+        // A bank has a checker of its own, which the assessment runs.
         (Level::Linearizable, model) if !is_transactional(model) => {
             let (verdict, _algorithm) = linearizable::check(history, budget);
             Some(verdict)
@@ -202,11 +212,13 @@ fn guarantee_verdict(
         let no_findings = report_of(history, Vec::new());
         return Some(transactions::uncommitted::judge(history, &no_findings, budget).verdict);
     }
+    // A workload's own guarantees, such as a bank's constant total, need no verdict on a level.
     for finding in guarantees::check(recording, budget) {
         if finding.guarantee == guarantee {
             return Some(finding.verdict);
         }
     }
+    // The remaining guarantees, such as that a set loses no add, use the verdicts on the levels.
     let assessment = Assessment::of(recording, budget);
     Some(assessment.guarantee(guarantee)?.verdict.clone())
 }

@@ -1,4 +1,5 @@
-//! Executes the sessions of a history against one memory, with undo: the state of `search`.
+//! The state of the `search` for a sequential order. It executes the operations of a history one by
+//! one against a single memory, and can undo them when the search backtracks.
 //!
 //! A *session* is the operations of one process, in order. Each read names the write whose value it
 //! returned, its *source*. A compare-and-set is both a read and a write. *Saturation* is an earlier
@@ -10,6 +11,9 @@
 //!   such a read could never be executed afterwards.
 //!
 //! An execution that reaches the end of all sessions is therefore a sequential order.
+//!
+//! Only the order of writes that are read needs a search. Any other operation is *forced*: it is
+//! executed as soon as it can be, because waiting would gain nothing.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -17,7 +21,8 @@ use hashbrown::HashMap;
 use crate::causal::order::{Extra, Readers};
 use crate::reads_from::{Op, ReadsFrom, Source};
 
-/// The place of an operation that is not executed. It is greater than every real place.
+/// An operation's *place* is its index in the order so far. This is the place of an operation that
+/// is not executed. It is greater than every real place, so such an operation compares as later.
 const NOT_EXECUTED: u32 = u32::MAX;
 
 /// In place of a write: the key holds its initial value.
@@ -26,17 +31,19 @@ const INITIAL: Op = Op::MAX;
 /// An executed operation.
 struct Step {
     op: Op,
-    /// The write that its key held before, or [`INITIAL`].
+    /// The write that its key held before, or [`INITIAL`]. Undoing the operation restores it.
     previous_write: Op,
 }
 
 /// A prefix of a sequential order, and the memory after it.
 pub(super) struct Execution<'a> {
+    /// The session, the key and the source of each operation.
     pub(super) reads_from: &'a ReadsFrom,
+    /// For each write, the reads that returned its value.
     readers: &'a Readers,
-    /// The edges that saturation has derived.
+    /// The orders that saturation has derived, as edges from the earlier operation to the later.
     pub(super) derived: &'a Extra,
-    /// The reads of each key's initial value.
+    /// The reads of each key's initial value. `readers` lacks them, because they saw no write.
     initial_readers: HashMap<u32, Vec<Op>, FixedState>,
 
     /// The executed operations, in order.
@@ -54,9 +61,11 @@ pub(super) struct Execution<'a> {
     /// For each operation, how many of its predecessors by `derived` are not executed.
     pending_predecessors: Vec<u32>,
 
-    /// The sessions that may be able to continue. Only those are examined for *forced* steps, which
-    /// can be executed at once because no other order would be better.
+    /// The sessions that may be able to continue. `run_forced` examines only these, instead of all
+    /// sessions after every step. So a step must *wake* each session that it may have unblocked.
+    /// Waking too many costs only time.
     awake: Vec<u32>,
+    /// For each session, whether it is in `awake`, so that it is listed only once.
     is_awake: Vec<bool>,
 }
 
@@ -139,6 +148,7 @@ impl<'a> Execution<'a> {
         match self.reads_from.source(op) {
             Source::Nothing => true,
             Source::Initial => current == INITIAL,
+            // Nobody wrote the value that `op` returned, so the key never holds it.
             Source::ThinAir => false,
             Source::Write(write) => current == write,
         }
@@ -152,7 +162,8 @@ impl<'a> Execution<'a> {
         if !self.reads_from.writes(op) {
             return true;
         }
-        // A compare-and-set is itself one of the pending reads.
+        // A write must wait until the value that it overwrites has no pending reads. A
+        // compare-and-set is itself one of those reads, and must not wait for itself.
         let own_reads = u32::from(self.reads_from.reads(op));
         self.pending_reads_of_current(self.reads_from.key(op)) == own_reads
     }
@@ -177,8 +188,8 @@ impl<'a> Execution<'a> {
         }
     }
 
-    /// Executes the next operation of a session, and wakes the sessions that may have waited for
-    /// it.
+    /// Executes `op`, which must be the next operation of its session. Wakes that session, and each
+    /// session for which one of the three conditions may have become true.
     pub(super) fn execute(&mut self, op: Op) {
         let session = self.reads_from.session_of(op);
         let key = self.reads_from.key(op);
@@ -191,6 +202,7 @@ impl<'a> Execution<'a> {
         }
         if self.reads_from.writes(op) {
             self.current_write[key as usize] = op;
+            // The key now holds the source of these reads.
             for &reader in self.readers.of_write(op) {
                 self.wake_if_next(reader);
             }
@@ -201,6 +213,7 @@ impl<'a> Execution<'a> {
         if self.pending_reads_of_current(key) <= 1 {
             self.wake_all();
         }
+        // An operation that saturation has put after `op` may have waited only for `op`.
         for edge in self.derived.after(op) {
             self.pending_predecessors[edge.after as usize] -= 1;
             if self.pending_predecessors[edge.after as usize] == 0 {
@@ -237,7 +250,8 @@ impl<'a> Execution<'a> {
         }
     }
 
-    /// The count of pending reads to which `op` belongs; `None` if it has no source.
+    /// The count of pending reads to which `op` belongs. It is `None` if `op` does not read, or
+    /// read a value that nobody wrote.
     fn pending_reads_of_source(&mut self, op: Op) -> Option<&mut u32> {
         match self.reads_from.source(op) {
             Source::Write(write) => Some(&mut self.pending_reads[write as usize]),

@@ -17,8 +17,9 @@
 //!    (`witness`). This is the only use of real time.
 //! 2. Look for the *bad patterns* of weak causality and of causal convergence. Sequential
 //!    consistency implies both levels, so such a pattern refutes it.
-//! 3. *Saturate*: derive all orders between operations that follow from the reads. A cycle refutes.
-//! 4. Guess the order of the writes from the saturated graph, and verify the guess.
+//! 3. *Saturate*: derive all orders between operations that follow from the reads. If those orders
+//!    form a cycle, the history is not sequentially consistent.
+//! 4. Guess that the writes follow a topological order of that graph, and verify the guess.
 //! 5. Search for an order with backtracking, within the budget (`search`). Only this step can take
 //!    exponential time.
 
@@ -73,7 +74,7 @@ pub fn check(history: &History, budget: &Budget) -> (Verdict, String) {
         Ok(Judgement::Order(order, step)) => (verdict_of_order(&reads_from, &order), step),
         Ok(Judgement::Violation(pattern, step)) => {
             // *Shrinking* makes the evidence short, by judging smaller and smaller parts of the
-            // history. It passes no clock ranks, because those are for the operations of the whole.
+            // history. A part numbers its operations differently, so `clock_ranks` does not fit it.
             let mut find_pattern = |part: &ReadsFrom| match judge(part, None, budget) {
                 Ok(Judgement::Violation(pattern, _)) => Some(pattern),
                 // A part that exhausts the budget proves nothing, like one that has an order.
@@ -94,7 +95,8 @@ pub fn violates(reads_from: &ReadsFrom, budget: &Budget) -> Result<bool, Exhaust
     Ok(matches!(judge(reads_from, None, budget)?, Judgement::Violation(..)))
 }
 
-/// The verdict if `order` explains all reads of `reads_from`.
+/// The verdict if `order` explains all reads of `reads_from`. The witness has the same order, with
+/// each `Op` translated to its position in the history.
 fn verdict_of_order(reads_from: &ReadsFrom, order: &[Op]) -> Verdict {
     // `reads_from` leaves out compare-and-sets whose comparison failed, because they do not say
     // which value they read. If there are any, the order may not explain them, and `holds` returns
@@ -108,13 +110,15 @@ fn verdict_of_order(reads_from: &ReadsFrom, order: &[Op]) -> Verdict {
     }
 }
 
-/// The result for a history whose reads do not name their writes, which all steps need.
+/// The result for a history whose reads cannot be matched with writes, for example because a value
+/// was written twice. All five steps need that matching, so only brute force can still decide.
 fn check_without_reads_from(history: &History, reason: &Undecidable) -> (Verdict, String) {
     if let Some(verdict) = try_all_orders(history) {
         return (verdict, "all orders".to_string());
     }
     let limit = match reason {
         Undecidable::Ambiguous { .. } => Limit::AmbiguousReads,
+        // The history is too long, or has operations that are not on registers.
         _ => Limit::Unsupported,
     };
     let verdict = Verdict::Unknown(Exhausted { limit, progress: reason.words(history) });
@@ -122,7 +126,9 @@ fn check_without_reads_from(history: &History, reason: &Undecidable) -> (Verdict
 }
 
 /// Decides a textbook's exercise by brute force. Such a history often writes a value twice, but is
-/// small. Recorded histories are left out: they may have many small keys, and unknown outcomes.
+/// small. Returns `None` for a recorded history, which may have writes of unknown outcome. Brute
+/// force takes such a write to have happened if its value was read, and that does not follow if
+/// another write has the same value.
 fn try_all_orders(history: &History) -> Option<Verdict> {
     if !history.is_exercise() {
         return None;
@@ -131,6 +137,8 @@ fn try_all_orders(history: &History) -> Option<Verdict> {
     if brute::holds(history, Level::Sequential)? {
         return Some(Verdict::holds());
     }
+    // Brute force blames no operation in particular, so the evidence is the whole history. That is
+    // trivially `sufficient`: these operations alone violate the level.
     Some(Verdict::Violated(Evidence {
         operations: (0..history.operations.len() as u32).collect(),
         reason: "every order of the operations was tried and none explains the reads".to_string(),
@@ -153,7 +161,8 @@ fn ranks_by_invocation(history: &History, reads_from: &ReadsFrom) -> Option<Vec<
     Some(reads_from.ops().map(rank).collect())
 }
 
-/// Runs the steps until one decides. Without `clock_ranks` it skips the first.
+/// Runs the five steps of the module's documentation until one decides. Step 1 needs the order of
+/// invocation, so it is skipped without `clock_ranks`.
 fn judge(
     reads_from: &ReadsFrom,
     clock_ranks: Option<&[u64]>,
@@ -165,11 +174,14 @@ fn judge(
             BadPattern::single("ThinAirRead: a read returned a value that nobody wrote", read);
         return Ok(Judgement::Violation(pattern, "reads-from"));
     }
+    // Step 1. A wrong guess proves nothing, so the next steps follow.
     if let Some(ranks) = clock_ranks
         && let Some(order) = witness::by_rank(reads_from, &Readers::of(reads_from), ranks)
     {
         return Ok(Judgement::Order(order, "a valid order, verified"));
     }
+
+    // Step 2. The analysis computes the causal order, which step 3 builds on too.
     let analysis = Analysis::of(reads_from, budget)?;
     if let Some(pattern) = weak_causal(&analysis) {
         return Ok(Judgement::Violation(pattern, "bad patterns of weak causality"));
@@ -178,12 +190,14 @@ fn judge(
         return Ok(Judgement::Violation(pattern, "bad patterns of causal convergence"));
     }
 
-    // Step 3, over all operations. The two rules order the other writes of a read's key: before the
-    // write that it saw, or after the read. `unfold` turns a contradiction into a pattern.
+    // Step 3, over all operations. No other write of the key may lie between a read and the write w
+    // that it saw. That gives two rules: a write that precedes the read must precede w, and a write
+    // that follows w must follow the read.
     let readers = &analysis.readers;
     let mut saturation = analysis.saturation(budget)?;
     let ending = saturation.run(View::Everything, Rules::Both, budget)?;
-    // These name the two kinds of contradiction that saturation can find.
+    // Saturation can end in two kinds of contradiction. `unfold` turns either into a bad pattern
+    // with one of these names, and returns `None` if there was no contradiction.
     let pattern_names = [
         "the reads force a cycle: no single order explains them all",
         "a read of the initial value must come after a write that the reads force before it",
@@ -203,6 +217,8 @@ fn judge(
     if let Some(order) = witness::by_rank(reads_from, readers, &ranks) {
         return Ok(Judgement::Order(order, "saturation, and its order verified"));
     }
+
+    // Step 5. The search respects the derived orders, and uses the ranks as its first preference.
     match search::search(reads_from, readers, &saturation.extra, &ranks, budget)? {
         search::Ending::Order(order) => Ok(Judgement::Order(order, SEARCH_STEP)),
         search::Ending::Impossible => Ok(Judgement::Violation(no_order(reads_from), SEARCH_STEP)),

@@ -22,8 +22,9 @@ pub(super) struct Choice {
 }
 
 impl Choice {
-    /// Whether `first` is executed, and `second` was executed later or not at all. An operation
-    /// that is not executed has the greatest place.
+    /// Whether `first` is executed, and `second` was executed later or not at all. An operation's
+    /// *place* is its index in the order so far, or `u32::MAX` if it is not executed. So one
+    /// comparison covers both cases, and is false if neither write is executed.
     fn is_made(self, execution: &Execution<'_>) -> bool {
         execution.place(self.first) < execution.place(self.second)
     }
@@ -31,24 +32,28 @@ impl Choice {
 
 /// Why a write must not be executed yet.
 pub(super) struct Forbidden<'a> {
-    /// The no-good that the write would complete.
+    /// The no-good that the write would *complete*: all its choices would then be made.
     pub(super) no_good: &'a [Choice],
-    /// The other write, which must go first. It is `None` if any one of several would do.
+    /// The other write, which must go first. It is `None` if any one of several would do: with the
+    /// no-good {a before b, a before c}, the write a can go after either b or c.
     pub(super) waits_for: Option<Op>,
 }
 
 impl Forbidden<'_> {
-    /// The choices that are made already, and because of which `write` must wait.
+    /// The choices that are made already, and because of which `write` must wait. `write` is not
+    /// executed, so the choices in which it goes first are the ones that are not made yet.
     pub(super) fn causes(&self, write: Op) -> Vec<Choice> {
         self.no_good.iter().copied().filter(|choice| choice.first != write).collect()
     }
 }
 
-/// All no-goods so far. None is ever forgotten, which is why the search terminates.
+/// All no-goods so far. None is ever forgotten, so the search never repeats a combination of
+/// choices that has failed. There are finitely many combinations, so the search terminates.
 #[derive(Default)]
 pub(super) struct NoGoods {
     all: Vec<Vec<Choice>>,
-    /// For a write, the indexes of the no-goods that have a choice in which it goes first.
+    /// For a write, the indexes of the no-goods that have a choice in which it goes first. A choice
+    /// is made when its first write is executed, so the write can complete no other no-good.
     by_first_write: HashMap<Op, Vec<u32>, FixedState>,
     /// The number of choices in all no-goods together.
     choices: usize,
@@ -69,7 +74,7 @@ impl NoGoods {
         self.choices += no_good.len();
         for choice in &no_good {
             let indexes = self.by_first_write.entry(choice.first).or_default();
-            // A write may go first in several choices of this no-good.
+            // A write may go first in several choices of this no-good, but needs only one entry.
             if indexes.last() != Some(&index) {
                 indexes.push(index);
             }
@@ -84,11 +89,14 @@ impl NoGoods {
             // Executing the write now would put it before each write that is not executed yet.
             let would_make =
                 |choice: &Choice| choice.first == write && !execution.is_executed(choice.second);
-            if !no_good.iter().all(|choice| would_make(choice) || choice.is_made(execution)) {
+            let would_complete =
+                no_good.iter().all(|choice| would_make(choice) || choice.is_made(execution));
+            if !would_complete {
                 continue;
             }
-            // Executing the `second` of any of these choices first would break the no-good. So the
-            // write waits for one particular operation only if there is just one such choice.
+            // `own` are the choices in which `write` goes first. Once the `second` of any of them
+            // is executed, that choice can no longer be made, and this no-good lets `write` go. So
+            // `write` waits for one particular operation only if there is just one such choice.
             let mut own = no_good.iter().filter(|choice| choice.first == write);
             let waits_for = match (own.next(), own.next()) {
                 (Some(only), None) => Some(only.second),

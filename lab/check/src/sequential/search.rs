@@ -4,6 +4,7 @@
 //! memory (`execution`). A read must wait for its value, and a write must wait until the key's
 //! value has no readers left. Most steps restrict nobody: they are *forced*, and executed at once.
 //! Only a write whose value will be read is a *choice*, because it blocks its key until then.
+//! Executing it puts it before all writes of that key that are not executed yet.
 //!
 //! Before the search, *saturation* has derived the orders between operations that follow from the
 //! reads. Choices follow a topological order of that graph, so a history that agrees with that
@@ -53,7 +54,9 @@ pub(crate) fn search(
     let total = reads_from.len();
     // Executing an operation is a step, and so is undoing one.
     let mut steps = 0;
+    // A check of the budget may read a clock, which is too slow for every step.
     let mut next_check = STEPS_BETWEEN_LOOKS;
+    // Backtracking shortens the order, so progress is reported as the longest order so far.
     let mut most_executed = 0;
     loop {
         let executed_before = execution.executed();
@@ -81,12 +84,16 @@ pub(crate) fn search(
             continue;
         }
 
+        // Operations remain, but none can go next: this is a deadlock.
         let no_good = waits::explain_deadlock(&execution, &no_goods);
-        // Undoing an earlier choice than the latest would discard work that may be right.
+        // A choice was made at the *place* of its first write, which is that write's index in the
+        // order. Undoing the latest choice is enough to break the no-good. Going back further would
+        // discard work that may be right.
         let latest_choice = no_good.iter().map(|choice| execution.place(choice.first)).max();
         // A deadlock that depends on no choice occurs in every order.
         let Some(latest_choice) = latest_choice else { return Ok(Ending::Impossible) };
         steps += execution.executed() as u64 - u64::from(latest_choice);
+        // The undone write is not simply chosen again, because it would complete this no-good.
         no_goods.learn(no_good);
         execution.undo_to(latest_choice as usize);
     }

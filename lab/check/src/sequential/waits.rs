@@ -2,17 +2,18 @@
 //!
 //! The search executes the operations of all *sessions*, one for each process, against one memory.
 //! In a deadlock, the next operation of each unfinished session *waits* for an operation of some
-//! session, possibly its own. So the waits contain a cycle. Some waits hold in every order, as when
-//! a read waits for its write. Others hold only because of *choices*: one write of a key was
-//! executed before another.
+//! session, possibly its own. So the graph with the sessions as nodes and the waits as edges has a
+//! cycle. Some waits hold in every order, as when a read waits for its write. Others hold only
+//! because of *choices*: one write of a key was executed before another.
 //!
 //! The choices along a cycle cannot all be right. They form a *no-good*, a combination that the
 //! search avoids from then on. A no-good with fewer choices rules out more executions. So a
 //! shortest-path search from each session looks for the cycle with the fewest choices.
 //!
-//! Rarely, a no-good makes a write wait for any one of several writes. A cycle through one of them
-//! proves nothing, because another could end the wait, so such a wait is no edge. If no cycle is
-//! left, the causes of all sessions' waits together are the no-good.
+//! Rarely, a no-good makes a write wait for any one of several writes. With {a before b, a before
+//! c}, the write a can go after either b or c. A cycle through b proves nothing, because c could
+//! end the wait. So such a wait is not an edge, and the graph may then have no cycle. In that case
+//! the new no-good consists of the causes of one wait of each unfinished session.
 
 use std::collections::VecDeque;
 
@@ -57,6 +58,8 @@ fn causes_of_all(
     let mut choices = Vec::new();
     for (session, own_waits) in waits.iter().enumerate() {
         let Some(op) = execution.next_of(session) else { continue };
+        // One wait is enough to block a session, and the one with the fewest choices keeps the
+        // no-good small.
         match own_waits.iter().min_by_key(|wait| wait.because.len()) {
             Some(wait) => choices.extend(&wait.because),
             // An unfinished session without an edge waits for any one of several writes, which only
@@ -73,13 +76,14 @@ fn causes_of_all(
     choices
 }
 
-/// Everything that the next operation of a session waits for.
+/// Everything that the next operation of a session waits for. A finished session waits for nothing.
 fn waits_of(execution: &Execution<'_>, no_goods: &NoGoods, session: usize) -> Vec<Wait> {
     let reads_from = execution.reads_from;
     let Some(op) = execution.next_of(session) else { return Vec::new() };
     let mut waits = Vec::new();
     let mut wait_for = |other: Op, because: Vec<Choice>| {
-        // A compare-and-set is among the readers of the value that it overwrites.
+        // A compare-and-set is among the readers of the value that it overwrites, but does not wait
+        // for itself.
         if other != op && !execution.is_executed(other) {
             waits.push(Wait { session: reads_from.session_of(other), because });
         }
@@ -88,11 +92,13 @@ fn waits_of(execution: &Execution<'_>, no_goods: &NoGoods, session: usize) -> Ve
     for edge in execution.derived.before(op) {
         wait_for(edge.before, Vec::new());
     }
+    // In every order, a read follows the write whose value it returned, its *source*.
     if let Some(source) = reads_from.source_write(op) {
         wait_for(source, Vec::new());
     }
-    // A write waits for the readers of the value that it would overwrite. A compare-and-set does so
-    // only if the key holds the value that it read: it can overwrite no other.
+    // A write waits for the readers of the value that it would overwrite. A compare-and-set can
+    // overwrite only its source, so it waits for readers only while the key holds that source. For
+    // a plain write, `holds_source` is always true.
     if reads_from.writes(op) && execution.holds_source(op) {
         let choice = blocking_choice(execution, op);
         for &reader in execution.readers_of_current(reads_from.key(op)) {
@@ -112,7 +118,8 @@ fn waits_of(execution: &Execution<'_>, no_goods: &NoGoods, session: usize) -> Ve
 /// before `write` in every order, as the initial value does.
 fn blocking_choice(execution: &Execution<'_>, write: Op) -> Option<Choice> {
     let reads_from = execution.reads_from;
-    // A compare-and-set needs the current value, so it follows the other readers in every order.
+    // A write that reads is a compare-and-set, and the current value is its source. So that value
+    // precedes it in every order.
     if reads_from.reads(write) {
         return None;
     }
@@ -129,12 +136,14 @@ fn blocking_choice(execution: &Execution<'_>, write: Op) -> Option<Choice> {
 /// The distinct choices of the cycle through `start` that has the fewest, if there is a cycle. The
 /// *cost* of a path is the number of choices on it.
 fn cheapest_cycle(waits: &[Vec<Wait>], start: usize) -> Option<Vec<Choice>> {
-    // For each session, the cost and the last wait of the cheapest known path from `start`.
+    // For each session, the cost and the last wait of the cheapest known path from `start`. Even
+    // `cost[start]` begins as "unreached" and not as 0, so that a path back to `start` is recorded.
+    // Such a path is a cycle, so `cost[start]` becomes the cost of the cheapest known cycle.
     let mut cost = vec![usize::MAX; waits.len()];
     let mut reached_by: Vec<Option<WaitId>> = vec![None; waits.len()];
-    // A path back to `start` is a cycle, so `cost[start]` is that of the cheapest known cycle.
     let mut queue = VecDeque::from([(0, start)]);
     while let Some((cost_so_far, session)) = queue.pop_front() {
+        // A cheaper path to the session was found after this entry had been queued.
         let is_outdated = cost[session] < cost_so_far;
         if is_outdated {
             continue;

@@ -16,17 +16,20 @@ use crate::causal::order::{Derived, Extra, Readers, View, topological};
 use crate::reads_from::{Op, ReadsFrom, Source};
 
 /// A sequential order in which the writes of each key are sorted by `rank`, if there is one. `rank`
-/// has a number for each operation.
+/// is the guess: it has a number for each operation, such as its time of invocation. `reads_from`
+/// says which write each read saw, and `readers` lists the reads of each write.
 pub(crate) fn by_rank(reads_from: &ReadsFrom, readers: &Readers, rank: &[u64]) -> Option<Vec<Op>> {
     let mut writes: Vec<Op> = reads_from.ops().filter(|&op| reads_from.writes(op)).collect();
-    // Ties go to the lower number, which keeps the writes of one process in their order.
+    // Sorting by key first makes the writes of each key adjacent. Of two writes with equal ranks
+    // the lower `Op` goes first, because a process's operations are numbered in their order.
     writes.sort_by_key(|&op| (reads_from.key(op), rank[op as usize], op));
 
-    // `topological` knows the first two kinds of edges. These are the other two. An edge's
-    // `because` only serves to explain violations, and is not used here.
+    // `topological` follows the first two kinds of edges by itself, so `edges` needs only the other
+    // two. An edge's `because` only serves to explain violations, so any operation will do here.
     let mut edges = Extra::new(reads_from.len());
     let mut first_write_of_key: Vec<Option<Op>> = vec![None; reads_from.keys()];
     let mut next_write: Vec<Option<Op>> = vec![None; reads_from.len()];
+    // The third kind: from each write to the next write of its key.
     for same_key in writes.chunk_by(|&one, &next| reads_from.key(one) == reads_from.key(next)) {
         first_write_of_key[reads_from.key(same_key[0]) as usize] = Some(same_key[0]);
         for (&write, &next) in same_key.iter().zip(&same_key[1..]) {
@@ -34,8 +37,11 @@ pub(crate) fn by_rank(reads_from: &ReadsFrom, readers: &Readers, rank: &[u64]) -
             edges.push(Derived { before: write, after: next, because: next });
         }
     }
+    // The fourth kind: from each read to the write that overwrites its value. There is no such
+    // write if the value is the last of its key.
     for read in reads_from.ops() {
         let overwriter = match reads_from.source(read) {
+            // The operation is a plain write.
             Source::Nothing => continue,
             // Nobody wrote the value that was read, so no order explains it.
             Source::ThinAir => return None,
@@ -50,6 +56,7 @@ pub(crate) fn by_rank(reads_from: &ReadsFrom, readers: &Readers, rank: &[u64]) -
         }
     }
     let mut order = Vec::with_capacity(reads_from.len());
+    // This returns `None` if the edges have a cycle.
     topological(reads_from, readers, &edges, View::Everything, &mut order)?;
     Some(order)
 }

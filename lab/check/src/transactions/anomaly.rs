@@ -1,6 +1,7 @@
 //! The named anomalies of transactions, and how to classify a cycle of dependencies.
 //!
 //! The names are those of Adya, Liskov and O'Neil (2000) if they have one, otherwise Elle's.
+//! Codes such as G0 and G1a are Adya's, and Elle is Jepsen's checker for transactions.
 //!
 //! A *dependency* orders two transactions. The second read the first's write (`Why::ReadsFrom`), or
 //! overwrote it (`Why::WriteOrder`). In an *anti-dependency* (`Why::Overwrites`) the first read a
@@ -114,13 +115,15 @@ impl Anomaly {
 #[derive(Clone, Debug)]
 pub(super) struct Contradiction {
     pub(super) anomaly: Anomaly,
-    /// The positions of the transactions in the history, each once. The reader is the first.
+    /// The positions of the transactions in the history, each once. The reader is the first,
+    /// because the sentence that describes the anomaly is built around that transaction's read.
     pub(super) operations: Vec<u32>,
     pub(super) key: Key,
 }
 
 impl Contradiction {
-    /// `operations` begins with the reader, and may repeat a position.
+    /// `operations` begins with the reader. It may repeat a position, as when the reader is also
+    /// the writer. Repetitions are dropped without sorting, so that the reader stays first.
     pub(super) fn new(anomaly: Anomaly, operations: &[u32], key: u32) -> Contradiction {
         let mut distinct: Vec<u32> = Vec::new();
         for operation in operations {
@@ -132,7 +135,7 @@ impl Contradiction {
     }
 }
 
-/// Why the reads of a history cannot be matched with its writes.
+/// Why the *facts* of a history, which say whose write each read saw, cannot be derived.
 pub(super) enum FactsError {
     /// Some read is wrong at every level.
     Contradiction(Contradiction),
@@ -181,22 +184,26 @@ pub(super) fn of_cycle(cycle: &[Step]) -> Anomaly {
     let anti_dependencies = count_steps(cycle, Why::Overwrites);
     let reads = count_steps(cycle, Why::ReadsFrom);
     if count_steps(cycle, Why::RealTime) > 0 {
-        // Name what contradicts real time: an order of writes, a read of a later write, or a read
-        // that missed an earlier write.
+        // The name says what contradicts real time.
         return match (anti_dependencies, reads) {
+            // The cycle has no reads, so it is the order of some writes.
             (0, 0) => Anomaly::TwoOrders,
+            // No read missed a write, so a read saw one that was made only later.
             (0, _) => Anomaly::FutureRead,
+            // A read missed an earlier write.
             _ => Anomaly::StaleRead,
         };
     }
-    // Adya counts the anti-dependencies: none is G0 or G1c, one is G-single, and more are G2-item.
-    // Three common shapes of G2-item have names of their own.
+    // Adya counts the anti-dependencies. With none, the cycle is G0 if it has only overwrites, and
+    // G1c if it has a read too. With one it is G-single, and with more it is G2-item. Three common
+    // shapes of G2-item have names of their own.
     match (anti_dependencies, cycle) {
         (0, _) if reads == 0 => Anomaly::DirtyWrite,
         (0, _) => Anomaly::CircularFlow,
         (1, _) => Anomaly::ReadSkew,
-        // Each of two transactions missed the write of the other: of the same key in a lost update,
-        // and of different keys in write skew.
+        // From here on the cycle has at least two anti-dependencies. If it has only two steps, each
+        // transaction missed the other's write: of the same key in a lost update, and of different
+        // keys in write skew.
         (_, [one, other]) if one.key == other.key => Anomaly::LostUpdate,
         (_, [_, _]) => Anomaly::WriteSkew,
         _ if is_long_fork(cycle) => Anomaly::LongFork,
@@ -205,8 +212,11 @@ pub(super) fn of_cycle(cycle: &[Step]) -> Anomaly {
 }
 
 /// Whether the cycle has two writers and two readers, and each write is missed by one reader and
-/// seen by the other.
+/// seen by the other. For example, R1 misses W1's write of x, which R2 sees. And R2 misses W2's
+/// write of y, which R1 sees. The cycle is R1 → W1 → R2 → W2 → R1.
 fn is_long_fork(cycle: &[Step]) -> bool {
+    // The step `at` leads into a writer, and the next step out of it. The cycle may begin at any of
+    // its transactions, so the index wraps around.
     let is_missed_and_seen = |at: usize| {
         let missed = cycle[at];
         let seen = cycle[(at + 1) % cycle.len()];

@@ -1,16 +1,21 @@
 //! The rule of read atomic: a transaction that sees one write of another sees all of them. This is
 //! a step of `weak`, which looks for a cycle among the edges that are inferred here.
 //!
+//! A *register* is a key that holds the last value written, and a *list* a key to which values are
+//! appended. To see a list is to see the writers of all its elements.
+//!
 //! Suppose that R saw some write of W, and also read a key that W wrote.
 //! - If the key is a list, R's read must contain W's append.
 //! - If it is a register, R must have read W's value or a newer one. So if R read it from V, then W
 //!   precedes V. If R read the initial value, the level is violated.
 //!
-//! For each reader, every writer that it saw is compared with its reads. A large reader looks up
-//! only the keys of each writer, or a final read of all keys would take quadratic time.
+//! So for each reader, and each writer that it saw, the keys that both access are needed. They are
+//! usually found by a scan of the reader's reads. But a final read of n keys may see n writers, and
+//! n scans would take quadratic time. For such a reader, each key of the writer is looked up in the
+//! reader's sorted reads instead.
 //!
-//! A *register* is a key that holds the last value written, and a *list* a key to which values are
-//! appended. To see a list is to see the writers of all its elements.
+//! The input is the `Facts` of a history, which number the transactions and say whose write each
+//! read saw. The writer `INITIAL` stands for a key's initial value.
 
 use std::ops::Range;
 
@@ -22,8 +27,8 @@ use super::facts::{Facts, INITIAL, Read};
 use super::rows::Rows;
 use super::search::SearchOutcome;
 
-/// The keys that a reader and a writer share are found from the reader's side, unless it has more
-/// than this many reads for each key of the writer. That affects only speed and the order of edges.
+/// If a reader has more than this many reads for each key of a writer, the writer's keys are looked
+/// up instead of scanning the reads. The number affects only speed and the order of edges.
 const READS_PER_WRITE: usize = 4;
 
 /// A read of the first `length` elements of `Facts::lists[list]`.
@@ -35,13 +40,17 @@ struct Prefix {
 
 /// The writers that one reader saw. Its memory is reused for all readers.
 struct SeenWriters {
+    /// Each of those writers, once.
     writers: Vec<u32>,
-    /// By transaction. An entry is valid only for the reader that it names, so none is ever reset.
+    /// For each transaction, the last reader that saw it. An entry that names an earlier reader
+    /// counts as empty, which spares clearing the vector for each reader.
     sightings: Vec<Sighting>,
-    /// The index and each writer of the list reads that have no [`list_bit`].
+    /// Replaces `Sighting::lists` for the reader's list reads after the 64th, which have no bit. It
+    /// has `(index, writer)` if the list read with that index contains an append of that writer.
     in_later_lists: HashSet<(usize, u32), FixedState>,
 }
 
+/// Records that `reader` saw a writer.
 #[derive(Clone, Copy)]
 struct Sighting {
     reader: u32,
@@ -71,7 +80,12 @@ pub(super) fn infer_edges(facts: &Facts, edges: &mut RequiredEdges) -> Result<()
         let reads = facts.reads.row(number);
         let lists = prefixes.row(number);
         reads_by_key.clear();
-        if reads.len() > READS_PER_WRITE && reads.len() > lists.len() {
+        // Only `order_registers` needs the sorted copy, and only to look up a writer's keys. Every
+        // writer has at least one key, so the reads of a smaller reader are always scanned.
+        let may_look_up_keys = reads.len() > READS_PER_WRITE;
+        // `reads` includes the reads of lists, so any further read is of a register.
+        let reads_register = reads.len() > lists.len();
+        if may_look_up_keys && reads_register {
             reads_by_key.extend_from_slice(reads);
             reads_by_key.sort_by_key(|read| read.key);
         }
@@ -85,7 +99,8 @@ pub(super) fn infer_edges(facts: &Facts, edges: &mut RequiredEdges) -> Result<()
     Ok(())
 }
 
-/// The list reads of each transaction, sorted by key.
+/// The list reads of each transaction, sorted by key for the binary search in `list_reads_of`. A
+/// row keeps the order in which its items arrive, so sorting the lists first sorts every row.
 fn prefixes_by_reader(facts: &Facts) -> Rows<Prefix> {
     let mut lists: Vec<_> = (0u32..).zip(&facts.lists).collect();
     lists.sort_by_key(|(_, known)| known.key);
@@ -169,23 +184,25 @@ impl Reader<'_> {
         self.list_reads_of(key).is_empty()
     }
 
-    /// The violation in which this reader saw only a part of `writer`.
+    /// The violation in which this reader saw one write of `writer`, but missed another.
     fn fractured_read(&self, writer: u32) -> SearchOutcome {
         SearchOutcome::Contradiction(vec![writer, self.number])
     }
 
-    /// Fails if a list lacks an append of `writer`.
+    /// Fails if `writer` appended to a list that this reader read, and the read lacks that append.
     fn check_lists(&self, writer: u32, seen: &SeenWriters) -> Result<(), SearchOutcome> {
-        // A few lists are faster to scan, which mostly does not even load the writer's keys.
-        if self.lists.len() > u64::BITS as usize {
-            let written = self.facts.writes.row(writer);
-            if self.lists.len() > READS_PER_WRITE * written.len() {
-                let mut shared = written.iter().flat_map(|&key| self.list_reads_of(key));
-                if shared.all(|index| seen.is_in_list(index, writer)) {
-                    return Ok(());
+        // Both ways below give the same result. While each list read has a bit, the scan is the
+        // faster one: it loads the writer's keys only for a list that lacks the writer.
+        let has_many_lists = self.lists.len() > u64::BITS as usize;
+        let looks_up_keys = has_many_lists
+            && self.lists.len() > READS_PER_WRITE * self.facts.writes.row(writer).len();
+        if looks_up_keys {
+            for &key in self.facts.writes.row(writer) {
+                if self.list_reads_of(key).any(|index| !seen.is_in_list(index, writer)) {
+                    return Err(self.fractured_read(writer));
                 }
-                return Err(self.fractured_read(writer));
             }
+            return Ok(());
         }
         for (index, &prefix) in self.lists.iter().enumerate() {
             if !seen.is_in_list(index, writer) && self.facts.wrote(writer, self.key_of(prefix)) {

@@ -6,8 +6,11 @@
 //! - Every snapshot has the same total. Two reads with different totals violate snapshot isolation,
 //!   repeatable read and all stronger levels.
 //! - Strict serializability is linearizability, which the *general search* of `crate::linearizable`
-//!   decides. If transfers timed out, `reach` and `ledger` help it.
-//! - Serializability is linearizability with all operations concurrent.
+//!   decides by trying orders of the operations. Timed-out transfers make that search slow, so two
+//!   *algorithms for timeouts* help it. `reach` looks for a balance that no choice of transfers can
+//!   produce, and `ledger` builds an order from the differences between consecutive reads.
+//! - Serializability needs an order too, but ignores real time. So it is judged as linearizability
+//!   with all operations concurrent.
 //!
 //! Every other verdict is unknown.
 
@@ -27,7 +30,8 @@ const OPERATIONS_MAX: usize = 500;
 /// budget only. Each such transfer may or may not have taken effect, which doubles the cases.
 const TIMEOUTS_SEARCHED_MAX: usize = 12;
 
-/// That part is the budget's steps divided by this, so that a likely unknown verdict comes soon.
+/// With that many timeouts, the general search gets the budget's steps divided by this. Its verdict
+/// will probably be unknown, and should then come soon.
 const BUDGET_DIVISOR: u64 = 40;
 
 /// The steps that the general search gets before the algorithms for timeouts are tried. That many
@@ -36,7 +40,8 @@ const FIRST_STEPS: u64 = 20_000;
 
 /// The verdict on one of [`Level::TRANSACTIONS`], and the name of the algorithm that gave it.
 pub(crate) fn judge(history: &History, level: Level, budget: &Budget<'_>) -> (Verdict, String) {
-    // The weak levels allow lost updates, which change the total.
+    // These three levels allow a lost update: two transfers read the same balance, and one
+    // overwrites the other's result. That changes the total, so different totals refute nothing.
     let keeps_total = !matches!(level, Level::Causal | Level::ReadAtomic | Level::ReadCommitted);
     // Building the model of the bank fails if two reads have different totals.
     if keeps_total && let Err(evidence) = bank_of(history) {
@@ -89,10 +94,13 @@ fn search_budget<'a>(history: &History, budget: &Budget<'a>) -> Budget<'a> {
     Budget { steps_max: budget.steps_max / BUDGET_DIVISOR, ..*budget }
 }
 
+/// The verdict on linearizability. If transfers timed out, the cheap attempts come first, and the
+/// general search with its `search_budget` is the last resort.
 fn linearize(history: &History, budget: &Budget<'_>) -> (Verdict, String) {
     let timeouts = timed_out_transfers(history);
-    // The algorithms for timeouts rely on real time. Without a shared clock, the general search
-    // returns an unknown verdict that says so.
+    // Without timeouts the general search needs no help. Without a shared clock the algorithms for
+    // timeouts cannot run, because they rely on real time. The general search then returns an
+    // unknown verdict that names the missing clock.
     if timeouts == 0 || history.clock == Clock::PerProcess {
         return linearizable::check(history, budget);
     }
@@ -100,6 +108,7 @@ fn linearize(history: &History, budget: &Budget<'_>) -> (Verdict, String) {
         return decided;
     }
     let (mut verdict, algorithm) = linearizable::check(history, &search_budget(history, budget));
+    // The timeouts are the likely cause of an unknown verdict, so its message names them.
     if let Verdict::Unknown(Exhausted { progress, .. }) = &mut verdict {
         *progress = format!("{timeouts} transfers timed out; the search for an order {progress}");
     }
@@ -107,7 +116,7 @@ fn linearize(history: &History, budget: &Budget<'_>) -> (Verdict, String) {
 }
 
 /// Tries a short general search, then [`reach`], which can only refute linearizability, and then
-/// [`ledger`], which can only prove it.
+/// [`ledger`], which can only prove it. Returns `None` if none of the three decides.
 fn decide_despite_timeouts(history: &History, budget: &Budget<'_>) -> Option<(Verdict, String)> {
     let short = Budget { steps_max: budget.steps_max.min(FIRST_STEPS), ..*budget };
     let (verdict, algorithm) = linearizable::check(history, &short);
@@ -117,8 +126,8 @@ fn decide_despite_timeouts(history: &History, budget: &Budget<'_>) -> Option<(Ve
     if let Some(evidence) = reach::unreachable_balance(history) {
         return Some((Verdict::Violated(evidence), "ranges of balances".into()));
     }
-    // Replay the order, so that a mistake in the heuristic cannot make a wrong history pass.
     let order = ledger::linearize(history, budget)?;
+    // Replay the order, so that a mistake in `ledger` cannot make a wrong history pass.
     if !is_linearization(history, &order) {
         return None;
     }
@@ -128,6 +137,7 @@ fn decide_despite_timeouts(history: &History, budget: &Budget<'_>) -> Option<(Ve
 /// Whether an order of positions has every successful operation, repeats none, respects real time,
 /// and explains every read.
 fn is_linearization(history: &History, order: &[u32]) -> bool {
+    // Reads with different totals have no linearization.
     let Ok(bank) = bank_of(history) else { return false };
     let mut balances = bank.initial();
     let mut is_placed = vec![false; history.operations.len()];
@@ -146,6 +156,7 @@ fn is_linearization(history: &History, order: &[u32]) -> bool {
             None => return false,
         }
     }
+    // Only successful operations must be in the order. One that timed out may not have happened.
     let mut operations = history.operations.iter().zip(is_placed);
     operations.all(|(operation, is_placed)| is_placed || !operation.is_ok())
 }

@@ -7,16 +7,19 @@ use crate::explain::summary::headline;
 use crate::history::History;
 use crate::verdict::{Finding, Level, Report, Verdict};
 
-/// The most informative violated level: the first in the report that implies no other violated
-/// level. It is `None` if no level is violated.
+/// The violated level that a summary explains, which is the *next* one up from those that hold. It
+/// is `None` if no level is violated.
+///
+/// It is the first in the report that implies no other violated level. A weak level says the most:
+/// that read committed is violated also explains why serializability is, but not the reverse.
 pub fn next(report: &Report) -> Option<&Finding> {
     report.findings.iter().find(|finding| is_weakest_violated(report, finding.level))
 }
 
 fn is_weakest_violated(report: &Report, level: Level) -> bool {
-    // Repeatable read is violated exactly when serializability is, and for the same reason. As the
-    // weaker of the two it would always be chosen, so it is ignored in favour of the better known
-    // level.
+    // Repeatable read differs from serializability only for reads by a predicate, which these
+    // transactions do not have. So both are violated together. Repeatable read is the weaker, and
+    // would always be chosen, but serializability is better known. So repeatable read is ignored.
     let is_violated =
         |level: Level| level != Level::RepeatableRead && report.decided(level) == Some(false);
     let mut weaker =
@@ -45,6 +48,7 @@ fn is_weakest_violated(report: &Report, level: Level) -> bool {
 pub fn brief(history: &History, report: &Report) -> String {
     let holds = strongest_levels(history, report);
     let Some(Finding { level, verdict: Verdict::Violated(evidence), .. }) = next(report) else {
+        // No level is violated. If none holds either, the sentence says why all are unknown.
         if holds.is_empty() {
             return format!("no level is known: {}", why_unknown(report));
         }
@@ -75,7 +79,7 @@ fn strongest_levels(history: &History, report: &Report) -> String {
     }
 }
 
-/// The reason of the first unknown verdict.
+/// The reason of the first unknown verdict. The fallback is for a report without any finding.
 fn why_unknown(report: &Report) -> &str {
     for finding in &report.findings {
         if let Verdict::Unknown(exhausted) = &finding.verdict {
@@ -89,6 +93,17 @@ fn why_unknown(report: &Report) -> &str {
 ///
 /// A level is implied by its parent in the tree. Read atomic and read committed are implied by all
 /// the lines above them.
+///
+/// ```text
+/// Linearizable
+/// └ Sequential
+///   ├ Serializable
+///   │ ├ SnapshotIsolation
+///   │ └ RepeatableRead
+///   └ Causal
+///     └ ReadAtomic
+///       └ ReadCommitted
+/// ```
 pub fn branch(level: Level, history: &History) -> String {
     let lines = match level {
         Level::Sequential => "└ ",

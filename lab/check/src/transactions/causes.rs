@@ -10,6 +10,10 @@
 //! writes of x in one session only the newest needs an edge, because the older ones precede it
 //! anyway.
 //!
+//! A key is a *register*, which holds the last value written, or a *list* of appended elements. The
+//! `Facts` number the transactions, and give for each read the writer `from` of its value. That is
+//! `INITIAL` for the initial value, and for a list the writer of its last element.
+//!
 //! For n reads and edges and k sessions, this takes about n × k steps. A clock is kept only until
 //! all direct successors of its node have been processed.
 
@@ -36,7 +40,8 @@ const CLOCK_ENTRIES_PER_STEP: usize = 16;
 const NONE: u32 = u32::MAX;
 
 /// A read of a list. Its *helper* is an extra node of the graph, which knows the writers of the
-/// elements that were read, and all that those writers know.
+/// elements that were read, and all that those writers know. All reads of the same elements share
+/// one helper, which spares an edge from every writer to every reader.
 #[derive(Clone, Copy, Default)]
 pub(super) struct PrefixRead {
     pub(super) key: u32,
@@ -65,6 +70,8 @@ impl<'a> CausalOrder<'a> {
         if order.len() == nodes as usize {
             return Ok(CausalOrder { facts, predecessors, successors, order });
         }
+        // The sort cannot place a node on a cycle, so the cycle is among the nodes that it left
+        // out. Helpers are not in the history, so the proof names only the transactions.
         let places = topological::places(nodes, &order);
         let unplaced: Vec<u32> =
             (0..nodes).filter(|&node| places[node as usize] == UNPLACED).collect();
@@ -86,6 +93,7 @@ impl<'a> CausalOrder<'a> {
         let (slots, sessions) = session_slots(history, self.facts);
         let writers = SessionWriters::of(self.facts, &slots);
         let mut clocks = Clocks::new(&self.successors, sessions);
+        // In this order, the clocks of a node's predecessors are complete when its turn comes.
         for (done, &node) in self.order.iter().enumerate() {
             if done % NODES_PER_BUDGET_CHECK == 0 {
                 let steps = (done * sessions / CLOCK_ENTRIES_PER_STEP) as u64;
@@ -97,7 +105,8 @@ impl<'a> CausalOrder<'a> {
             let mut clock = clocks.merge(predecessors);
             if self.is_transaction(node) {
                 self.infer_from_reads(node, &clock, &clocks, prefixes.row(node), &writers, edges)?;
-                // Only now does it know itself: its own writes must not count against its reads.
+                // The transaction enters its own clock only after its reads were judged. Otherwise
+                // one that reads x and then writes x would seem to have missed its own write.
                 let slot = slots[node as usize];
                 clock[slot.session as usize] = slot.index + 1;
             }
@@ -121,11 +130,12 @@ impl<'a> CausalOrder<'a> {
         edges: &mut RequiredEdges,
     ) -> Result<(), SearchOutcome> {
         for read in self.facts.reads.row(reader) {
-            // If the writer of the value that was read knows another writer, it follows that writer
-            // already, and no edge is needed. A list has many writers, so its helper stands for
-            // them all. The initial value knows nobody.
+            // The *source* is the node whose write the read returned. A writer that the source
+            // knows is the source itself or precedes it already, and so needs no edge.
             let source_clock = match prefixes.iter().find(|prefix| prefix.key == read.key) {
+                // A list has many writers, and its helper stands for them all.
                 Some(prefix) => clocks.of(prefix.helper),
+                // The initial value, which includes the empty list, knows nobody.
                 None if read.from == INITIAL => &[],
                 None => clocks.of(read.from),
             };
@@ -136,8 +146,9 @@ impl<'a> CausalOrder<'a> {
                     proof.retain(|&node| self.is_transaction(node));
                     return Err(SearchOutcome::Contradiction(proof));
                 }
-                // For a list, the known append is missing from the read. The order of appends puts
-                // it after `read.from`, so this edge closes a cycle.
+                // For a register, this edge is the rule: the known write precedes the one that was
+                // read. For a list, the known append is missing from the read. The order of appends
+                // puts it after `read.from`, so this edge closes a cycle.
                 edges.add_inferred(writer, read.from, reader);
             }
         }
@@ -154,7 +165,7 @@ struct Clocks {
     uses_left: Vec<u32>,
     /// Released clocks, whose memory is reused.
     spare: Vec<Vec<u32>>,
-    /// How many clocks were ever allocated.
+    /// How many clocks were ever allocated. None is freed, so this determines the memory in use.
     allocated: usize,
 }
 
@@ -201,6 +212,7 @@ impl Clocks {
             self.uses_left[earlier as usize] -= 1;
             self.release_if_unused(earlier);
         }
+        // A node without successors is nobody's predecessor, so the loop would never release it.
         self.release_if_unused(node);
     }
 
@@ -223,8 +235,9 @@ fn session_slots(history: &History, facts: &Facts) -> (Vec<SessionSlot>, usize) 
     let mut lengths = vec![0u32; history.processes.len()];
     let mut slots = Vec::with_capacity(facts.len());
     for transaction in 0..facts.len() as u32 {
-        // Later transactions of the process need not know one of unknown outcome. A clock cannot
-        // express such a gap, so that transaction gets a session of its own.
+        // A transaction of unknown outcome may have committed late, so the later ones of its
+        // process need not know it. A clock always knows a prefix of a session, and cannot skip a
+        // transaction. So the one of unknown outcome gets a new session of its own.
         let session = if facts.is_unknown[transaction as usize] {
             lengths.push(0);
             lengths.len() as u32 - 1
@@ -288,6 +301,7 @@ impl SessionWriters {
         self.ranges.row(key).iter().filter_map(move |range| {
             let session = range.session as usize;
             let writers = &row[range.begin as usize..range.end as usize];
+            // A clock's entry n means that the transactions with an index below n are known.
             let known = writers.partition_point(|(slot, _)| slot.index < clock[session]);
             let &(slot, writer) = writers[..known].last()?;
             let is_excepted = except.get(session).is_some_and(|&count| slot.index < count);
@@ -297,8 +311,8 @@ impl SessionWriters {
 }
 
 /// A shortest path from `writer` to `reader`, which shows how the reader knows the writer. If there
-/// is no path, the result is `writer` alone. That happens under read atomic, whose graph has no
-/// helpers, for a writer in the middle of a list.
+/// is no path, the result is `writer` alone. That can happen when `weak` calls this for read
+/// atomic. That graph has no helpers, so only the last writer of a list has an edge to its reader.
 pub(super) fn causal_path(predecessors: &Rows<u32>, writer: u32, reader: u32) -> Vec<u32> {
     // Search backwards from the reader, and note for each node its next one towards the reader.
     let mut next = vec![NONE; predecessors.len()];

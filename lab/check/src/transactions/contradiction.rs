@@ -4,6 +4,10 @@
 //! A [`Contradiction`] names only the transactions and the key. A transaction may read and write a
 //! key several times, so each sentence first finds the access that is wrong. If it finds none, a
 //! general sentence is used: a specific one about the wrong access would mislead.
+//!
+//! A key is a *register*, which holds the last value written, or a *list* of appended elements. A
+//! `KeyRead` has the `values` that a read returned, which for a register is just one. It also has
+//! the `own_writes` that the reader had made to the key before that read.
 
 use hashbrown::HashSet;
 
@@ -15,6 +19,7 @@ use crate::history::{History, Key, Outcome, Value};
 /// The sentence for a contradiction, with the name of the anomaly at the end.
 pub(super) fn describe(history: &History, found: &Contradiction) -> String {
     let phrases = Phrases { history, among: found.operations.clone() };
+    // A contradiction lists the transaction with the wrong read first.
     let reader = found.operations[0];
     let case = Case {
         key: found.key,
@@ -51,10 +56,13 @@ struct Case<'a> {
     other: u32,
 }
 
+// Each method that is named after an anomaly returns its sentence, or `None` if no access fits it.
 impl Case<'_> {
-    /// Finds the first value for which `is_wrong` holds. It skips a read of a register that follows
-    /// the reader's own write, because that read shows nothing of other transactions. Returns the
-    /// phrase "process 1 read x=1", and the value.
+    /// Finds the first value in the reader's reads for which `is_wrong` holds. Returns the phrase
+    /// "process 1 read x=1", and the value. A long list is shortened to the part around that value.
+    ///
+    /// Only *external* reads count. A read of a register after the reader's own write is not
+    /// external, because it shows nothing of other transactions.
     fn find_read(&self, is_wrong: impl Fn(&KeyRead<'_>, Value) -> bool) -> Option<(String, Value)> {
         for read in self.reads.iter().filter(|read| read.is_external()) {
             if let Some(at) = read.values.iter().position(|&value| is_wrong(read, value)) {
@@ -83,7 +91,8 @@ impl Case<'_> {
     /// "process 1 read x=1, but process 0's write of x=1 failed".
     fn aborted(&self) -> Option<String> {
         let failed = self.phrases.written(self.other, self.key);
-        // A value that another transaction wrote too may rightly have been read.
+        // A value that another transaction wrote too may rightly have been read, unless that one
+        // failed as well. A transaction of unknown outcome may have committed, so it counts.
         let committed = self.all_written(|outcome| *outcome != Outcome::Failed);
         let (read, value) =
             self.find_read(|_, value| failed.contains(&value) && !committed.contains(&value))?;
@@ -114,6 +123,7 @@ impl Case<'_> {
             let is_initial = !read.is_list && (value == history.initial || value == Value::NIL);
             !is_initial && !written.contains(&value)
         })?;
+        // The phrase for a list shows several elements, so the sentence must name the wrong one.
         if self.reads.iter().any(|read| read.is_list) {
             let element = words::value(history, value);
             Some(format!("{read} with {element}, which no transaction appended"))
@@ -127,8 +137,9 @@ impl Case<'_> {
         // The read cannot say whether the key is a list, because an empty list may be read as nil.
         let is_list = self.phrases.appends(self.reader, self.key);
         for read in &self.reads {
-            // A list must show all of the reader's appends, and a register only its last write.
+            // A read before the reader's first write of the key cannot have missed one.
             let Some(last) = read.own_writes.last() else { continue };
+            // A list must show all of the reader's appends, and a register only its last write.
             let expected = if is_list { &read.own_writes[..] } else { std::slice::from_ref(last) };
             if let Some(&missing) = expected.iter().find(|value| !read.values.contains(value)) {
                 let wrote = self.phrases.wrote(self.reader, self.key, missing);
@@ -151,6 +162,7 @@ impl Case<'_> {
 
     /// "process 1 read x=1 and then x=2".
     fn unrepeatable(&self) -> Option<String> {
+        // A register rightly changes when the reader writes it, so only external reads count.
         let reads = self.phrases.external_reads(self.reader, self.key);
         let first = reads.first()?;
         let second = reads.iter().find(|read| newest_of_others(read) != newest_of_others(first))?;
@@ -175,7 +187,8 @@ impl Case<'_> {
     /// "process 1 read x=[1 2], but process 2 read x=[2 1]".
     fn two_orders(&self) -> Option<String> {
         let other_reads = self.phrases.reads(self.other, self.key);
-        // A read of nil, or a list that is a prefix of the other, agrees with it and is skipped.
+        // Two lists conflict only if they differ at an index that both have. So a list that is a
+        // prefix of the other is skipped. So is a read of nil, which stands for the empty list.
         for one in self.reads.iter().filter(|read| read.is_list) {
             for other in other_reads.iter().filter(|read| read.is_list) {
                 let mut elements = one.values.iter().zip(other.values);

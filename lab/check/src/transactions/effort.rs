@@ -1,5 +1,9 @@
-//! Counts steps and memory against one budget, for the search that orders a bank's transfers. That
-//! search spans the modules `ledger`, `gap` and `timeouts`, which share this counter.
+//! Counts steps and memory against one budget, for the search that orders a history of transfers
+//! between bank accounts. That search spans the modules `ledger`, `gap` and `timeouts`, which share
+//! this counter.
+//!
+//! A *step* is a small unit of work, such as looking at one transfer. The counter stops nothing by
+//! itself: the search reports its work with `spend`, and gives up when it sees `is_exhausted`.
 
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
 
@@ -10,7 +14,8 @@ pub(super) struct Effort<'a> {
     /// In bytes. Memory that is freed is not subtracted, so this errs on the high side.
     memory: usize,
     /// The step count at which the budget is checked next. A check may read a clock, which is too
-    /// slow for every step.
+    /// slow for every step. It starts at 0, so that a deadline that has already passed is noticed
+    /// at the first step.
     next_check: u64,
     is_exhausted: bool,
 }
@@ -24,6 +29,8 @@ impl<'a> Effort<'a> {
         self.steps
     }
 
+    /// Counts steps, and checks all limits of the budget if a check is due. So the search may
+    /// exceed a limit by about `STEPS_BETWEEN_LOOKS` steps before it notices.
     pub(super) fn spend(&mut self, steps: usize) {
         self.steps += steps as u64;
         if self.steps >= self.next_check {
@@ -32,6 +39,7 @@ impl<'a> Effort<'a> {
         }
     }
 
+    /// Counts memory, but does not check its limit. The next check in `spend` does that.
     pub(super) fn add_memory(&mut self, bytes: usize) {
         self.memory += bytes;
     }

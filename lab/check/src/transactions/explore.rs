@@ -36,14 +36,16 @@ const PIECE_STEPS_MAX: u64 = 100_000;
 
 /// The result for one level. Transactions are named by their positions in the history.
 pub(super) enum Outcome {
-    /// An order that satisfies the level. It is empty if the level has no single order.
+    /// An order that satisfies the level. It is empty for read committed, read atomic and causal
+    /// consistency, which are decided without building an order.
     Holds(Vec<u32>),
     /// The transactions that prove the violation, ascending.
     Violated(Vec<u32>),
     Unknown(Exhausted),
 }
 
-/// Whether a small history certainly violates a level. It is false if the verdict is unknown.
+/// Whether a piece, or another small history, certainly violates a level. It is false if the
+/// verdict is unknown, because callers take `true` as a proof.
 /// Snapshot isolation is judged in its plain form, without the order within a process.
 pub(super) fn violates(history: &History, level: Level) -> bool {
     violates_with(history, level, Snapshots::AnyAge)
@@ -54,9 +56,12 @@ pub(super) fn violates(history: &History, level: Level) -> bool {
 pub(super) fn violates_with(history: &History, level: Level, snapshots: Snapshots) -> bool {
     let facts = match facts_of(history, &ChosenWriters::default()) {
         Ok(facts) => Facts { snapshots, ..facts },
+        // No write explains some read, which violates every level.
         Err(FactsError::Contradiction(_)) => return true,
+        // The checker cannot judge this history, so the verdict is unknown.
         Err(FactsError::Unclear(_)) => return false,
     };
+    // `explore` does not look for a transaction that read one key twice and saw two writes.
     if facts.unrepeatable_read_at(level).is_some() {
         return true;
     }
@@ -64,7 +69,9 @@ pub(super) fn violates_with(history: &History, level: Level, snapshots: Snapshot
     matches!(explore(history, &facts, level, &budget), Outcome::Violated(_))
 }
 
-/// Judges a level. `facts` must have been derived without chosen writers.
+/// Judges a level. A *chosen* writer is one that the backtracking has fixed for an ambiguous read.
+/// The backtracking starts here, so `facts` must have been derived without chosen writers. They
+/// then assume the likeliest writer for each such read.
 pub(super) fn explore(
     history: &History,
     facts: &Facts,
@@ -96,12 +103,15 @@ impl Explorer<'_, '_> {
             Level::ReadCommitted | Level::ReadAtomic | Level::Causal => {
                 weak::check(self.history, facts, self.level, self.budget)
             }
-            // `timely` may first search with real time as a guide. It calls `violates` to check
-            // that a contradiction is not due to that guide.
+            // The other levels need a search for an order. To find one sooner, `timely` may assume
+            // that the order follows real time. It calls `violates` on the transactions of a
+            // contradiction, to check that the contradiction does not depend on that assumption.
             _ => timely::find(self.history, facts, self.level, self.budget, violates),
         };
         let proof = match found {
             SearchOutcome::Order(order) => {
+                // The facts number only the transactions that took effect, so their numbers differ
+                // from the positions in the history.
                 let positions = order.iter().map(|&number| facts.position[number as usize]);
                 return Outcome::Holds(positions.collect());
             }
@@ -110,7 +120,8 @@ impl Explorer<'_, '_> {
                     format!("{steps} steps into an order of {} transactions", facts.len());
                 return Outcome::Unknown(Exhausted { limit, progress });
             }
-            // The proof also needs the writers that these transactions read from.
+            // The proof also needs the writers that these transactions read from. `with_sources`
+            // adds them, and returns ascending positions, which the binary search below relies on.
             SearchOutcome::Contradiction(transactions) => with_sources(facts, transactions),
         };
 
@@ -126,8 +137,8 @@ impl Explorer<'_, '_> {
         }
     }
 
-    /// Judges the level with each possible writer of a read. If all fail, the proofs of all cases
-    /// are added to `proof`.
+    /// Judges the level with each possible writer of a read. If all fail, the violation is proved
+    /// only by all cases together, so their proofs are added to `proof`.
     fn try_each_writer(
         &mut self,
         ambiguous: &AmbiguousRead,
@@ -135,6 +146,8 @@ impl Explorer<'_, '_> {
         mut proof: Vec<u32>,
     ) -> Outcome {
         let mut unknown = None;
+        // This includes the writer that the facts assumed. It has failed once, but the fault may
+        // lie with another ambiguous read, which the recursion varies once this one is chosen.
         for &writer in &ambiguous.writers {
             if self.attempts_left == 0 {
                 let progress = "a value that was read was written more than once, and there are \
@@ -146,6 +159,7 @@ impl Explorer<'_, '_> {
 
             self.chosen.insert(ambiguous.read, writer);
             let outcome = match facts_of(self.history, &self.chosen) {
+                // New facts have the default for `snapshots`, so the caller's option is restored.
                 Ok(facts) => self.judge(&Facts { snapshots, ..facts }),
                 // This is not expected: the facts were derived once already, and whether that
                 // succeeds does not depend on the chosen writers.

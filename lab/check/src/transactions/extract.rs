@@ -55,10 +55,13 @@ pub(super) fn facts_of(history: &History, chosen: &ChosenWriters) -> Result<Fact
 /// The reads of one list so far.
 #[derive(Clone, Default)]
 struct ListReads<'a> {
+    /// The longest list that was read. All other reads are its prefixes.
     longest: &'a [Value],
+    /// The transaction that read `longest`. It has no meaning while `longest` is empty.
     longest_reader: u32,
     reads: Vec<ListRead>,
-    /// The latest transaction so far that appends to the list, before or after its own reads.
+    /// The latest transaction so far that appends to the list. It is set before that transaction's
+    /// reads are examined, so it also reveals an append that comes after a read.
     last_appender: Option<u32>,
 }
 
@@ -128,6 +131,7 @@ impl<'a> Extractor<'a> {
                 AccessKind::ReadList(Some(list)) if list.is_empty() => {
                     self.add_register_read(transaction, key, Value::NIL)?;
                 }
+                // A list was read as one value, or a register as a list with elements.
                 _ => {
                     return Err(FactsError::Unclear("one key is read as a list and as a register"));
                 }
@@ -150,10 +154,11 @@ impl<'a> Extractor<'a> {
         let from = match self.possible_writers(read)? {
             PossibleWriters::One(writer) => writer,
             // A key that was never written may be read as nil or as the initial value, say 0.
-            // Suppose that one transaction reads both x=nil and x=0, and another writes x=0. Taking
-            // that writer for the read of 0 would report a non-repeatable read, although the
-            // initial state explains both reads. Read committed allows such a read, but gains
-            // nothing from that writer, so the writer need not be tried.
+            // Suppose that R reads both x=nil and x=0, and W writes x=0. The initial state explains
+            // both reads, so W is not tried as the writer of the 0:
+            // - With W, the two reads would have different writers. That is a non-repeatable read,
+            //   which violates every level but read committed.
+            // - For read committed, W would only add the requirement that W precedes R.
             PossibleWriters::Several(_) if self.reads_initial_both_ways(read) => INITIAL,
             PossibleWriters::Several(writers) => {
                 let writer = match self.chosen.get(&read) {
@@ -172,16 +177,20 @@ impl<'a> Extractor<'a> {
     /// other of the two as well, before it wrote the key.
     fn reads_initial_both_ways(&self, read: ReadId) -> bool {
         let initial = self.history.initial;
-        if initial == Value::NIL || (read.value != initial && read.value != Value::NIL) {
+        let has_two_forms = initial != Value::NIL;
+        let is_initial = read.value == initial || read.value == Value::NIL;
+        if !has_two_forms || !is_initial {
             return false;
         }
         let other = if read.value == initial { Value::NIL } else { initial };
         let accesses = self.history.accesses(read.reader).iter();
         for access in accesses.filter(|access| access.key.0 == read.key) {
             match &access.kind {
+                // Later reads return this write, and say nothing about the initial state.
                 AccessKind::Write(_) => return false,
                 AccessKind::Read(Some(value)) if *value == other => return true,
-                // The empty list stands for nil.
+                // The empty list stands for nil. The list need not be examined, because
+                // `add_transaction` rejects any other list as the value of a register.
                 AccessKind::ReadList(Some(_)) if other == Value::NIL => return true,
                 _ => {}
             }
@@ -195,8 +204,9 @@ impl<'a> Extractor<'a> {
         // Nil means that the key was never written, whatever the history's initial value is.
         let is_initial = value == self.history.initial || value == Value::NIL;
         let mut possible = if is_initial { Some(PossibleWriters::One(INITIAL)) } else { None };
-        // The anomaly and the writer to report if no write explains the read. If several apply, the
-        // choice among them affects only the report, because each violates every level.
+        // The anomaly and the writer to report if no write explains the read. If several apply, a
+        // write of another transaction wins over the reader's own. That affects only the report,
+        // because each of these anomalies violates every level.
         let mut forbidden = None;
         for Write { writer, status, .. } in self.index.writes_of(key, value) {
             if writer == reader {
@@ -204,6 +214,7 @@ impl<'a> Extractor<'a> {
                 forbidden.get_or_insert((Anomaly::FutureRead, reader));
                 continue;
             }
+            // Others may see only a transaction's last write of a key, which is its `Final` one.
             match status {
                 WriteStatus::Overwritten => forbidden = Some((Anomaly::Intermediate, writer)),
                 WriteStatus::Failed => forbidden = Some((Anomaly::Aborted, writer)),
@@ -253,13 +264,16 @@ impl<'a> Extractor<'a> {
         self.reads.push((reader, Read { key, from }));
     }
 
+    /// Checks a read of a list against the earlier reads, and records how much of the list it saw.
+    /// It counts as a read from the writer of its last element, apart from the reader's own.
     fn add_list_read(
         &mut self,
         reader: u32,
         key: u32,
         list: &'a [Value],
     ) -> Result<(), FactsError> {
-        // A list only grows, so of any two reads one must be a prefix of the other.
+        // A list only grows, so of any two reads one must be a prefix of the other. All earlier
+        // reads are prefixes of the longest, so comparing with the longest covers them all.
         let known = &mut self.lists[key as usize];
         let is_longest = list.len() > known.longest.len();
         let is_compatible = if is_longest {
@@ -280,8 +294,9 @@ impl<'a> Extractor<'a> {
         let from = match of_others.last() {
             None => INITIAL,
             Some(&last) => {
-                // A list that ends between two appends of one transaction shows half of it.
                 let append = self.append_of(reader, key, last)?;
+                // If the writer appended again after this element, the read shows only a part of
+                // that transaction: it appended 1 and 2, and the read returned `[1]`.
                 if append.status != WriteStatus::Final {
                     let operations = [reader, append.writer];
                     return Err(Contradiction::new(Anomaly::Intermediate, &operations, key).into());
@@ -307,9 +322,12 @@ impl<'a> Extractor<'a> {
         key: u32,
         list: &'a [Value],
     ) -> Result<&'a [Value], Contradiction> {
-        // Spare the lookup of each element if none can be the reader's.
         let appended = self.own[key as usize].writes as usize;
-        if appended == 0 && self.lists[key as usize].last_appender != Some(reader) {
+        // Spare the lookup of each element if none can be the reader's. `appended` counts only the
+        // appends before this read. `last_appender` covers the later ones too, which a wrong read
+        // may show.
+        let never_appends = appended == 0 && self.lists[key as usize].last_appender != Some(reader);
+        if never_appends {
             return Ok(list);
         }
         let is_own =
@@ -322,6 +340,8 @@ impl<'a> Extractor<'a> {
             let anomaly = if seen < appended { Anomaly::Internal } else { Anomaly::FutureRead };
             return Err(Contradiction::new(anomaly, &[reader], key));
         }
+        // An own append that is followed by another transaction's stays in the list. The reader
+        // then both precedes and follows that transaction, which the levels report as a cycle.
         let own_at_end = list.iter().rev().take_while(|&&value| is_own(value)).count();
         Ok(&list[..list.len() - own_at_end])
     }
@@ -458,6 +478,7 @@ impl PossibleWriters {
 /// For each of the transactions at `positions`, the keys that it wrote, ascending and each once.
 fn written_keys(history: &History, positions: &[u32]) -> Rows<u32> {
     let mut writes: Vec<(u32, u32)> = Vec::with_capacity(positions.len());
+    // This detects a transaction's repeated write of a key, which must not list the key again.
     let mut last_writer = vec![NONE; history.keys.len()];
     for (transaction, &position) in (0u32..).zip(positions) {
         for access in history.accesses(position) {

@@ -46,11 +46,13 @@ pub(super) struct AppendOrder {
     /// The transaction that appended each element.
     pub(super) order: Vec<u32>,
     pub(super) reads: Vec<ListRead>,
-    /// The transaction that read the longest list.
+    /// The transaction that read the longest list. Evidence that relies on `order` must include it.
     pub(super) longest_reader: u32,
 }
 
-/// Identifies a read of a register by what it returned.
+/// Identifies a read of a register by what it returned. It uses a position, because transaction
+/// numbers change with the writer that is assumed: a transaction of unknown outcome has a number
+/// only if one of its writes was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct ReadId {
     /// The reader's position.
@@ -59,7 +61,9 @@ pub(super) struct ReadId {
     pub(super) value: Value,
 }
 
-/// A read of a value that several transactions wrote, or that is also the initial value.
+/// A read of a value that several transactions wrote, or that one wrote and that is also the
+/// initial value. The facts assume one of these writers, and `explore` tries the others if the
+/// assumption leads to a violation.
 #[derive(Clone, Debug)]
 pub(super) struct AmbiguousRead {
     pub(super) read: ReadId,
@@ -89,13 +93,15 @@ pub(super) struct Facts {
     pub(super) is_unknown: Vec<bool>,
     /// The reads of each transaction, without those of its own writes.
     pub(super) reads: Rows<Read>,
-    /// The keys that each transaction wrote, ascending.
+    /// The keys that each transaction wrote or appended to, ascending for the search in `wrote`.
     pub(super) writes: Rows<u32>,
-    /// The lists that were read.
+    /// The lists that were read. Nothing shows the order of appends to any other list.
     pub(super) lists: Vec<AppendOrder>,
     /// The number of keys in the history.
     pub(super) keys: usize,
-    /// The first transaction that read one key twice and saw two different writes.
+    /// The first *non-repeatable read*: a transaction read one key twice and saw two different
+    /// writes. Any other wrong read prevents the facts from being derived. This one is kept,
+    /// because read committed allows it and must still be judged. It names positions.
     pub(super) unrepeatable: Option<Contradiction>,
     /// The reads whose writer in `reads` is only an assumption.
     pub(super) ambiguous: Vec<AmbiguousRead>,
@@ -122,6 +128,8 @@ impl Facts {
         is_list
     }
 
+    /// Whether no read is of a register. Lists show the order of their appends, so a search for an
+    /// order of the transactions then has little to decide.
     pub(super) fn reads_only_lists(&self) -> bool {
         let is_list = self.list_keys();
         let mut reads = (0..self.len() as u32).flat_map(|reader| self.reads.row(reader));
@@ -149,8 +157,9 @@ impl Facts {
         Rows::new(self.keys, (0..self.len() as u32).flat_map(writes_of))
     }
 
-    /// Calls `visit` with each transaction's predecessor in its *session*, which is the sequence of
-    /// transactions of its process, and with the transaction itself.
+    /// Calls `visit(predecessor, transaction)` for the order within each process, its *session*.
+    /// The predecessor is the latest earlier transaction of that process whose outcome is known. If
+    /// a process ran A, B and C, and B timed out, the pairs are (A, B) and (A, C).
     pub(super) fn visit_session_order(&self, history: &History, visit: &mut dyn FnMut(u32, u32)) {
         let mut last_of_process = vec![None; history.processes.len()];
         for transaction in 0..self.len() as u32 {

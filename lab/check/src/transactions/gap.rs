@@ -11,6 +11,12 @@
 //! 2. Each transfer that is concurrent with the read is tried both outside and inside.
 //! 3. Timed-out transfers must bring all residuals to zero (`timeouts`).
 //!
+//! For example, the balances go from a=10, b=0 to a=2, b=8, so the residuals begin as a=-8, b=+8.
+//! A transfer of 5 from a to b in the gap leaves a=-3, b=+3 for the other transfers to explain.
+//!
+//! The *allowance* is the most timed-out transfers that stage 3 may use. `ledger` prefers gaps with
+//! few of them, so it extends each prefix with the allowance 0 first, then with 1, and so on.
+//!
 //! Stage 2 is exponential, so a branch is cut as soon as it contradicts real time, or leaves more
 //! residuals than stage 3 could remove. Operations are named by their positions in the history.
 
@@ -44,8 +50,10 @@ pub(super) struct Prefix {
     pub(super) opened: usize,
     /// The operations among those that are not placed yet, in the order of invocation.
     pub(super) open: Vec<u32>,
+    /// The read with which it ends; `None` for the empty prefix.
     last_read: Option<u32>,
-    /// The timed-out transfers that it has placed. Most extensions place none, and share this.
+    /// The timed-out transfers that it has placed. Most extensions place no further one, and share
+    /// this value with the shorter prefix instead of copying it.
     pub(super) usage: Rc<Usage>,
     /// The number of those transfers.
     pub(super) cost: usize,
@@ -57,8 +65,9 @@ pub(super) struct Prefix {
 }
 
 impl Prefix {
-    /// The first completion of an open read. An operation that is invoked later follows that read,
-    /// so it is neither in the next gap nor the next read.
+    /// The *horizon*: the first completion of an open read, or `NEVER` if no read is open. An
+    /// operation that is invoked later follows that read, so it can neither be in the next gap nor
+    /// be the next read.
     pub(super) fn horizon(&self, history: &History) -> Time {
         let open = self.open.iter().map(|&position| &history.operations[position as usize]);
         let reads = open.filter(|operation| balances(operation).is_some());
@@ -72,21 +81,22 @@ struct Gap<'a> {
     read: u32,
     /// The transfers that may precede or follow the read, in the order in which they are decided.
     concurrent: Vec<Concurrent>,
-    /// By account.
+    /// By account. It is positive if the account must still receive money.
     residual: Vec<i64>,
     /// The successful transfers that are in the gap so far.
     chosen: Vec<u32>,
     /// How many timed-out transfers the gap may have.
     allowance: usize,
-    /// How many sets of timed-out transfers are wanted for one choice of the others.
+    /// How many sets of timed-out transfers are wanted for one choice of successful transfers.
     explanations: usize,
 }
 
 #[derive(Clone, Copy)]
 struct Concurrent {
     transfer: u32,
-    /// Its accounts that no transfer decided later touches. Their residuals are *settled* once this
-    /// transfer is decided.
+    /// Each of its two accounts, unless a transfer that is decided later touches that account too.
+    /// Once this transfer is decided, these accounts are *settled*: stage 2 no longer changes their
+    /// residuals, so only timed-out transfers can remove what is left.
     settles: [Option<Key>; 2],
 }
 
@@ -121,9 +131,11 @@ impl Bounds {
 /// Produces the extensions of prefixes.
 pub(super) struct Extender<'a, 'b> {
     history: &'a History,
+    /// The timed-out transfers of the history.
     pool: Pool,
     pub(super) effort: Effort<'b>,
-    /// How many extensions of the empty prefix are enough.
+    /// How many extensions of the empty prefix are enough. The initial balances are unknown, so any
+    /// subset of the concurrent transfers may precede the first read. There may be too many.
     first_candidates: usize,
 }
 
@@ -149,10 +161,10 @@ impl<'a, 'b> Extender<'a, 'b> {
         explanations: usize,
         longer: &mut Vec<Prefix>,
     ) {
-        // Placing a read of the current balances rules out no order of the rest, so no other
-        // extension need be tried. The caller tries each allowance from 0 upwards, so this
-        // extension is added only at 0, and not again for the higher ones.
+        // A read that repeats the last one needs an empty gap. Placing it at once rules out no
+        // order of the rest, so no other extension need be tried.
         if let Some(read) = self.read_of_current_balances(prefix) {
+            // The calls with higher allowances would only add the same extension again.
             if allowance == 0 {
                 longer.push(self.extended(prefix, read, &[], &[]));
             }
@@ -165,6 +177,7 @@ impl<'a, 'b> Extender<'a, 'b> {
             if balances(operation).is_none() || operation.invoked > horizon {
                 continue;
             }
+            // Preparing a gap looks at each open operation and each account.
             self.effort.spend(prefix.open.len() + self.history.keys.len());
             let mut gap = Gap {
                 prefix,
@@ -183,7 +196,9 @@ impl<'a, 'b> Extender<'a, 'b> {
         }
     }
 
-    /// An open read that repeats the last one, and that no open operation has to precede.
+    /// An open read that repeats the last one, and that no open operation has to precede. Unlike
+    /// the horizon, `first_completion` covers the open transfers too: they must stay out of the
+    /// empty gap, so none of them may have completed before the read was invoked.
     fn read_of_current_balances(&self, prefix: &Prefix) -> Option<u32> {
         let current = balances(self.operation(prefix.last_read?))?;
         let first_completion = prefix.open.iter().map(|&i| self.operation(i).completed).min()?;
@@ -235,7 +250,8 @@ impl<'a, 'b> Extender<'a, 'b> {
         Some([transfer.from, transfer.to])
     }
 
-    /// Puts a transfer into the gap, so that its effect is no longer a residual.
+    /// Puts a transfer into the gap, and subtracts its effect from the residuals. It explains a
+    /// loss of the sender, whose residual therefore rises, and a gain of the receiver.
     fn choose(&self, gap: &mut Gap<'_>, transfer: u32) {
         gap.chosen.push(transfer);
         if let Call::Transfer(transfer) = &self.operation(transfer).call {
@@ -252,8 +268,9 @@ impl<'a, 'b> Extender<'a, 'b> {
         }
     }
 
-    /// Sorts the concurrent transfers by account, so that residuals are settled early and wrong
-    /// branches are cut early. Returns the bounds before the first decision.
+    /// Sorts the concurrent transfers by the lower of their two accounts. All transfers of the
+    /// lowest account are then decided first, so accounts are settled early, and wrong branches are
+    /// cut early. Returns the bounds before the first decision.
     fn plan_decisions(&self, gap: &mut Gap<'_>, horizon: Time) -> Bounds {
         gap.concurrent
             .sort_by_key(|one| self.accounts(one.transfer).map(|[from, to]| from.min(to)));
@@ -287,7 +304,8 @@ impl<'a, 'b> Extender<'a, 'b> {
     fn decide(&mut self, gap: &mut Gap<'_>, next: usize, bounds: Bounds, longer: &mut Vec<Prefix>) {
         self.effort.spend(1);
         let is_pointless = if gap.prefix.last_read.is_none() {
-            // The first read defines the balances, so any choice explains it.
+            // The first read defines the balances, so any choice explains it. Only the number of
+            // extensions is limited.
             longer.len() >= self.first_candidates
         } else {
             // One timed-out transfer removes at most one surplus and one deficit.
@@ -323,7 +341,8 @@ impl<'a, 'b> Extender<'a, 'b> {
     /// transfer that was invoked later must follow an operation that is still open, or the read
     /// itself.
     fn close(&mut self, gap: &Gap<'_>, invoked_by: Time, longer: &mut Vec<Prefix>) {
-        // Without an allowance, stage 2 has let through only gaps that need nothing more.
+        // With the allowance 0, stage 2 has cut every branch that leaves a residual. The residuals
+        // of the first read need no explanation. So in both cases the gap is complete.
         if gap.allowance == 0 {
             longer.push(self.extended(gap.prefix, gap.read, &gap.chosen, &[]));
             return;
@@ -357,10 +376,13 @@ impl<'a, 'b> Extender<'a, 'b> {
         self.effort.spend(STEPS_PER_PREFIX + prefix.open.len());
         let mut usage = prefix.usage.clone();
         let mut segment = chosen.to_vec();
+        // `make_mut` copies the shared usage only if this gap has a timed-out transfer.
         for &class in classes {
             segment.push(self.pool.take(Rc::make_mut(&mut usage), class));
         }
-        // Positions are in the order of invocation, which respects real time.
+        // No read lies between the transfers of a gap, so their order need only respect real time.
+        // Positions are in the order of invocation, which does. The sort also allows the binary
+        // search below, so the read is pushed only afterwards.
         segment.sort_unstable();
         let stays_open =
             |position: &u32| *position != read && segment.binary_search(position).is_err();
