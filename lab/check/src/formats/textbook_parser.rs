@@ -86,10 +86,10 @@ impl<'a> Parser<'a> {
                 self.heading = None;
             } else if let Some(operation) = self.operation(&mut line) {
                 // Operations on both sides of `||` run in parallel, so they are not of one process.
-                // The second therefore needs an index, or a label after the `||`. In a table, `||`
-                // is only an empty cell.
+                // The second therefore needs a label after the `||`, or an index that names another
+                // process. In a table, `||` is only an empty cell.
                 let is_parallel = filler.contains("||") && !is_table_row;
-                if is_parallel && operation.index.is_none() {
+                if is_parallel && !self.names_another_process(process.as_deref(), &operation) {
                     return Err(at.expected(EXPECTED_PROCESS));
                 }
                 // A label with an operation after it is not a heading, and holds only for its own
@@ -109,6 +109,13 @@ impl<'a> Parser<'a> {
             }
             is_first_part = false;
         }
+    }
+
+    /// Whether the index of `operation` gives it another process than the previous operation has.
+    /// Under a `label`, an index names no process.
+    fn names_another_process(&self, label: Option<&str>, operation: &ReadOrWrite) -> bool {
+        let (None, Some(index)) = (label, &operation.index) else { return false };
+        self.entries.last().is_none_or(|previous| previous.process != format!("P{index}"))
     }
 
     /// The next operation, unless a colon shows that it is the name of a process, such as `Rx1:`.
@@ -334,4 +341,21 @@ pub(super) fn is_decoration(mut line: Cursor<'_>) -> bool {
         line.skip_filler();
     }
     line.is_at_end()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::formats::{self, Options};
+
+    #[test]
+    fn parallel_operations_never_share_a_process() {
+        let read = |text: &str| formats::read_all(text.as_bytes(), "test", &Options::default());
+        assert!(read("P1: w(x,1) || r2(x,0)").is_err());
+        assert!(read("w1(x,1) || r1(x,0)").is_err());
+        for text in ["w1(x,1) || r2(x,0)", "P1: w(x,1) || P2: r2(x,0)"] {
+            let histories = read(text).unwrap();
+            let operations = &histories[0].operations;
+            assert_ne!(operations[0].process.0, operations[1].process.0, "{text}");
+        }
+    }
 }
