@@ -24,6 +24,11 @@ use crate::history::*;
 /// Gives each valueless write the value that it must have had. The operations must be sorted by
 /// their invocation.
 pub(super) fn infer_values(history: &mut History) {
+    infer_values_except(history, &[]);
+}
+
+/// Like [`infer_values`], but no write gets one of the `excluded` values.
+pub(super) fn infer_values_except(history: &mut History, excluded: &[Value]) {
     let mut written: HashSet<(Key, Value), FixedState> = HashSet::default();
     // The positions of each key's valueless writes, in the order of their invocation.
     let mut valueless: HashMap<Key, Vec<u32>, FixedState> = HashMap::default();
@@ -47,6 +52,9 @@ pub(super) fn infer_values(history: &mut History) {
     }
 
     for (read_completed, key, orphan) in reads_of_orphans(history, &written) {
+        if excluded.contains(&orphan) {
+            continue;
+        }
         // One write explains all reads of an orphan.
         let is_first_read = written.insert((key, orphan));
         if !is_first_read {
@@ -84,10 +92,15 @@ fn reads_of_orphans(
     let mut reads = Vec::new();
     for operation in &history.operations {
         // A read of a register, or a dequeue, returns one value. A read of a whole set or queue
-        // returns many. An operation without a reply has observed nothing.
+        // returns many.
+        let may_have_swapped =
+            history.model == ModelKind::Register && operation.value_written().is_some();
         let returned = match (&operation.call, operation.reply()) {
             (Call::Read | Call::Dequeue, Some(Reply::Value(value))) => std::slice::from_ref(value),
             (Call::Read, Some(Reply::Values(members))) => members,
+            // A compare-and-set that took effect has read its expected value. If it timed out, it
+            // sorts last, and so gets only a write that no certain read needs.
+            (Call::Cas { expected, .. }, _) if may_have_swapped => std::slice::from_ref(expected),
             _ => &[],
         };
         for &value in returned {
@@ -140,6 +153,21 @@ mod tests {
             {:process 0 :type :invoke :f :read :value nil}
             {:process 0 :type :ok :f :read :value 7}";
         let histories = formats::read_all(text.as_bytes(), "late", &Options::default()).unwrap();
+        assert_eq!(linearizable::check(&histories[0], &Budget::default()).0.decided(), Some(true));
+    }
+
+    #[test]
+    fn a_compare_and_set_reads_its_expected_value() {
+        let text = "
+            {:process 0 :type :invoke :f :write :value nil}
+            {:process 0 :type :ok :f :write :value 1}
+            {:process 1 :type :invoke :f :write :value nil}
+            {:process 1 :type :info :f :write :value nil}
+            {:process 0 :type :invoke :f :cas :value [7 8]}
+            {:process 0 :type :ok :f :cas :value [7 8]}
+            {:process 0 :type :invoke :f :read :value nil}
+            {:process 0 :type :ok :f :read :value 8}";
+        let histories = formats::read_all(text.as_bytes(), "test", &Options::default()).unwrap();
         assert_eq!(linearizable::check(&histories[0], &Budget::default()).0.decided(), Some(true));
     }
 }

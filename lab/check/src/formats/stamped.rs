@@ -15,7 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::late;
-use crate::history::{Call, History, Key, Operation, Outcome, Reply, Time, Value};
+use crate::history::{Call, Datum, History, Key, Operation, Outcome, Reply, Time, Value};
 
 /// How many pairs of an orphan and a timed-out write may be compared, since their number grows
 /// quadratically. With more pairs, none is compared, and every timed-out write counts as a possible
@@ -145,7 +145,11 @@ fn stamp_writes(history: &mut History, stamps: &Stamps, sources: &BTreeSet<Time>
     // `infer_values` gives the orphan that was read first to the write without a value that was
     // invoked first, and so on. It needs the operations in the order of their invocation.
     history.operations.sort_by_key(|operation| operation.invoked);
-    late::infer_values(history);
+    // The initial value is not chosen yet, and may turn out to be 0. Neither 0 nor nil is a stamped
+    // value, so a read of them must not use up the write that a real orphan needs.
+    let mut unstamped = vec![Value::NIL];
+    unstamped.extend(history.values.find(&Datum::Int(0)).map(Value));
+    late::infer_values_except(history, &unstamped);
 }
 
 /// Replaces the stamped values in reads and in comparisons with the plain ones.
@@ -160,5 +164,27 @@ fn remove_stamps(history: &mut History, plain_values: &PlainValues) {
         if let Some(plain) = plain_values.get(&(operation.key, *value)) {
             *value = *plain;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::budget::Budget;
+    use crate::formats::{self, Options};
+    use crate::linearizable;
+
+    #[test]
+    fn an_initial_zero_is_not_a_stamped_value() {
+        let text = r#"
+            {:process 1 :type :invoke :f :write :value "blue"}
+            {:process 1 :type :info :f :write :value "blue"}
+            {:process 0 :type :invoke :f :read :value nil}
+            {:process 0 :type :ok :f :read :value 0}
+            {:process 0 :type :invoke :f :write :value "red"}
+            {:process 0 :type :ok :f :write :value {:text "red" :revision 1}}
+            {:process 0 :type :invoke :f :read :value nil}
+            {:process 0 :type :ok :f :read :value {:text "blue" :revision 2}}"#;
+        let histories = formats::read_all(text.as_bytes(), "test", &Options::default()).unwrap();
+        assert_eq!(linearizable::check(&histories[0], &Budget::default()).0.decided(), Some(true));
     }
 }
