@@ -235,8 +235,9 @@ fn add_event(
     }
     let value = match cells.event_type {
         // An error message may stand in place of the value, and the invocation has the argument.
-        EventType::Fail | EventType::Info => RawValue::Nothing,
-        EventType::Invoke | EventType::Ok => {
+        // In a history of completions only, this value is the only record of the argument.
+        EventType::Fail | EventType::Info if script.has_invocations() => RawValue::Nothing,
+        _ => {
             let parsed = parse_value(script, mapping, function, &cells.value_text(text));
             parsed.map_err(|error| {
                 error_at(line, cells.value_start + error.at as usize, &error.expected)
@@ -321,4 +322,20 @@ fn next_word(text: &str, from: usize) -> (usize, &str) {
     let rest = text[from..].trim_start();
     let word = rest.split(char::is_whitespace).next().unwrap_or_default();
     (text.len() - rest.len(), word)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::formats::{self, Options};
+
+    #[test]
+    fn a_timed_out_write_without_an_invocation_keeps_its_value() {
+        let text = "0 :info :write 1\n1 :ok :read 1\n";
+        let options = Options { format: Some(formats::Format::JepsenLog), ..Options::default() };
+        let histories = formats::read_all(text.as_bytes(), "test", &options).unwrap();
+        let operations = &histories[0].operations;
+        let written = operations.iter().find_map(|operation| operation.value_written());
+        let read = operations.iter().find_map(|operation| operation.value_read());
+        assert_eq!(written.unwrap(), read.unwrap());
+    }
 }
