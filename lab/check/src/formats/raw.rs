@@ -222,7 +222,8 @@ fn scalar_text(scalar: &Datum) -> String {
     let Datum::Text(text) = scalar else { return scalar.to_string() };
     // A collection inside a set has already been interned as its canonical text, and gets no
     // quotes. A string of the input that starts with one of these characters looks the same, so
-    // `["[1]"]` and `[[1]]` are one value.
+    // `["[1]"]` and `[[1]]` are one value. Quotes in lists would cause false violations, because a
+    // transaction's read of `[[1]]` has its members interned too, and must match the write.
     let is_collection = text.starts_with(['[', '{', '#']);
     if is_collection || is_word(text) { text.to_string() } else { format!("{text:?}") }
 }
