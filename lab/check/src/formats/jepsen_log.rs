@@ -235,9 +235,14 @@ fn add_event(
     }
     let value = match cells.event_type {
         // An error message may stand in place of the value, and the invocation has the argument.
-        // In a history of completions only, this value is the only record of the argument.
         EventType::Fail | EventType::Info if script.has_invocations() => RawValue::Nothing,
-        _ => {
+        // In a history of completions only, this value is the only record of the argument. It may
+        // still be an error message, so a value that cannot be parsed is no mistake.
+        EventType::Fail | EventType::Info => {
+            parse_value(script, mapping, function, &cells.value_text(text))
+                .unwrap_or(RawValue::Nothing)
+        }
+        EventType::Invoke | EventType::Ok => {
             let parsed = parse_value(script, mapping, function, &cells.value_text(text));
             parsed.map_err(|error| {
                 error_at(line, cells.value_start + error.at as usize, &error.expected)
