@@ -16,17 +16,24 @@ use crate::history::{Key, ModelKind, Warning, is_transactional};
 /// A consistency level. The variants are ordered from strong to weak, so a smaller level is listed
 /// earlier. Not every level implies all later ones: see [`Level::implies`].
 ///
-/// Transactions are judged by [`Level::TRANSACTIONS`]. Three of those are also levels of single
-/// operations, and their meaning for transactions is given with each: linearizable, sequential and
-/// causal. Only these three depend on sessions, and only linearizable on real time, as in Adya,
-/// Liskov and O'Neil (2000) and in Elle. Transactions here name the items that they access, so
-/// there are no predicates.
+/// A *session* is the sequence of one process's operations. *Real time* puts an operation after all
+/// that completed before it was invoked. An operation *causally precedes* another if a chain of
+/// sessions and of reads of written values leads from the first to the second.
 ///
-/// Names such as G0, G1, G2 (anomalies) and PL-2, PL-3 (levels) are Adya's. An *item* is a key, and
-/// a *predicate* selects items by a condition, as a `WHERE` clause does. A transaction has a
-/// *dependency* on another if it read or overwrote the other's write, and an *anti-dependency* if
-/// it overwrote a value that the other had read. A *session* is the sequence of one process's
-/// operations.
+/// Transactions are judged by [`Level::TRANSACTIONS`]. Three of those are also levels of single
+/// operations: linearizable, sequential and causal. Of the levels of transactions, only these three
+/// depend on sessions, and only linearizable on real time. This follows Adya, Liskov and O'Neil
+/// (2000), and Elle, which is Jepsen's checker for transactions.
+///
+/// The levels of transactions use Adya's terms, and his names such as PL-2 and PL-3:
+/// - A transaction has a *dependency* on another if it read or overwrote the other's write, and an
+///   *anti-dependency* if it overwrote a value that the other had read.
+/// - An *item* is a key. A *predicate* selects items by a condition, as a `WHERE` clause does.
+///   Transactions here name the items that they access, so there are no predicates.
+/// - *G0* is a cycle of overwrites. *G1* is a read of an aborted or intermediate write, or a cycle
+///   of dependencies.
+/// - *G2* is a cycle with an anti-dependency. It is *G2-item* if that is about an item. An example
+///   is *write skew*: two transactions each overwrite an item that only the other has read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Level {
     /// One order of all operations explains every reply, and respects real time (Herlihy and Wing
@@ -42,9 +49,9 @@ pub enum Level {
     /// item, one of them sees the other. Equivalently, every cycle of dependencies has two adjacent
     /// anti-dependencies (Cerone and Gotsman 2016, without sessions).
     SnapshotIsolation,
-    /// Transactions: no cycle of dependencies on items (Adya's PL-2.99: no G0, G1 or G2-item).
-    /// Without predicates this is what makes a history serializable as well, so the two have the
-    /// same verdict; write skew breaks both.
+    /// Transactions: no cycle of dependencies and anti-dependencies on items (Adya's PL-2.99: no
+    /// G0, G1 or G2-item). It differs from serializable only in predicates, so here the two always
+    /// have the same verdict. Write skew violates both.
     RepeatableRead,
     /// Causal convergence: causal consistency, and all processes put concurrent writes in the same
     /// order (CCv).
@@ -91,7 +98,8 @@ impl Level {
         Level::ReadCommitted,
     ];
 
-    /// All levels of single operations from strong to weak.
+    /// All levels of single operations, from strong to weak. It lacks the five levels that apply
+    /// only to transactions.
     pub const ALL: [Level; 11] = [
         Level::Linearizable,
         Level::Sequential,
@@ -190,12 +198,14 @@ impl Level {
         }
         match self {
             Linearizable => true,
-            // Only real time bounds when a write arrives, so no other level implies eventual.
+            // Eventual is not implied: sequential ignores real time, so a process may read an old
+            // value forever. The same holds for all levels below.
             Sequential => weaker != Linearizable && weaker != Eventual,
-            // The one order of a process respects causality, and so also the order of each writer,
-            // which is what PRAM requires.
+            // Each process explains its reads by one order that respects causality. That order also
+            // keeps the writes of each process in sequence, which is what PRAM requires.
             CausalMemory => Causal.implies(weaker) || Pram.implies(weaker),
-            // Unlike CC, it has one order for concurrent writes, so no read can go back in it.
+            // Unlike CC, it implies monotonic reads: all reads use the same order of concurrent
+            // writes, so a process cannot read a newer write and then an older one.
             CausalConvergence => weaker == MonotonicReads || Causal.implies(weaker),
             // It does not imply causal, because its order may ignore the order of a session.
             Serializable => {
@@ -385,7 +395,9 @@ pub struct Report {
 pub const KEYS_LISTED_MAX: usize = 100;
 
 /// How outdated the values were that reads returned. The *age* of a read is the time from the
-/// moment at which its value was certainly overwritten to its invocation, in the history's ticks.
+/// moment at which its value was certainly overwritten to its invocation, in the history's unit of
+/// time. If the write that replaced a value completes at 30, a read of that value that begins at 45
+/// has the age 15.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Staleness {
     /// The number of reads whose value may have been current at some moment of the read.

@@ -12,6 +12,8 @@
 //!
 //! This heuristic is our own. It costs a limited number of searches with a part of the budget each.
 //! If none decides, the search runs without real time and with the whole budget.
+//!
+//! The `Facts` number the transactions that took effect, and say whose write each read saw.
 
 use super::facts::{Facts, INITIAL, Read};
 use super::piece::{Piece, with_sources};
@@ -40,7 +42,8 @@ const TRY_BUDGET_DIVISOR: u64 = 16;
 const STRICT_BUDGET_DIVISOR: u64 = 4;
 
 /// Looks for an order that satisfies a level, with real time where that is required or helps.
-/// `violates` judges the few transactions of a contradiction by themselves.
+/// `violates` says whether a small history certainly violates the level. It is used to judge the
+/// few transactions of a contradiction by themselves.
 pub(super) fn find(
     history: &History,
     facts: &Facts,
@@ -53,8 +56,9 @@ pub(super) fn find(
         let share = Budget { steps_max: budget.steps_max / STRICT_BUDGET_DIVISOR, ..*budget };
         return search(history, facts, level, Some(&vec![true; facts.len()]), &share);
     }
-    // Real time cannot help without a shared clock. Nor is it needed if only lists are read: they
-    // show the order of their appends, so hardly anything is left to search.
+    // Without a shared clock, the times of different processes cannot be compared. And real time is
+    // not needed if all reads are of lists, the keys to which values are appended. Such a read
+    // shows the order of the appends, so hardly anything is left to search.
     let time_helps = facts.len() >= TRANSACTIONS_MIN
         && history.clock == Clock::Shared
         && !facts.reads_only_lists();
@@ -74,14 +78,20 @@ pub(super) fn find(
             // this one.
             SearchOutcome::Exhausted(..) => break,
         };
-        // A contradiction that is only due to the assumed real time would be a false violation. It
-        // is real if none of its transactions is timely, or if they violate the level as a history
-        // of their own (a *piece*), together with the writers that they read from.
+        // A contradiction that is only due to the assumed real time would be a false violation.
+        // Real time played no part if all of its transactions were let off already.
         let may_need_time = transactions.iter().any(|&one| timely[one as usize]);
-        let piece = Piece::of(history, &with_sources(facts, transactions.clone()));
-        if !may_need_time || violates(&piece.history, level) {
+        if !may_need_time {
             return SearchOutcome::Contradiction(transactions);
         }
+        // The contradiction is also real if its transactions violate the level as a history of
+        // their own, a *piece*. The piece needs the writers that they read from, or their reads
+        // would be erased from it.
+        let piece = Piece::of(history, &with_sources(facts, transactions.clone()));
+        if violates(&piece.history, level) {
+            return SearchOutcome::Contradiction(transactions);
+        }
+        // The assumption may be to blame, so the next try does without it for these transactions.
         for transaction in transactions {
             timely[transaction as usize] = false;
         }
@@ -100,15 +110,16 @@ fn without_stale_reads(history: &History, facts: &Facts) -> Vec<bool> {
         let timeline = &timelines[read.key as usize];
         let invoked = facts.operation(history, reader).invoked;
         let completed_before = timeline.partition_point(|write| write.time < invoked);
-        let written = match read.from {
-            // The initial value is older than every write. A writer that timed out never completes,
-            // so a read of its value is never stale.
+        let seen_write_completed = match read.from {
+            // The initial value is older than every write.
             INITIAL => Time::MIN,
+            // A writer that timed out has the largest time here, so its value is never stale.
             from => facts.operation(history, from).completed,
         };
-        // Of the writes that completed before the read, was any invoked after the write that the
-        // read saw had completed?
-        completed_before > 0 && timeline[completed_before - 1].latest_invocation > written
+        // The read is stale if one of the writes that completed before it was invoked after the
+        // seen write had completed. The last of their entries has the latest such invocation.
+        completed_before > 0
+            && timeline[completed_before - 1].latest_invocation > seen_write_completed
     };
     let is_fresh = |reader: u32| !facts.reads.row(reader).iter().any(|read| is_stale(reader, read));
     (0..facts.len() as u32).map(is_fresh).collect()
@@ -129,6 +140,8 @@ fn timeline(history: &History, facts: &Facts, writers: &[u32]) -> Vec<Completion
         let write = facts.operation(history, writer);
         timeline.push(Completion { time: write.completed, latest_invocation: write.invoked });
     }
+    // Sort by `time`, the first field. Then turn the invocations into a running maximum, so that
+    // one binary search finds the latest invocation of all writes that completed before a read.
     timeline.sort_unstable();
     let mut latest = Time::MIN;
     for completion in &mut timeline {

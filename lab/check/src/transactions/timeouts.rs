@@ -1,12 +1,18 @@
 //! Finds a few timed-out transfers of a bank that explain a change of balances. This is a step of
-//! the search in `ledger`.
+//! the search in `ledger`, which orders a history of transfers and of reads of all balances.
+//!
+//! A transfer that timed out may have taken effect at any time after its invocation, or never. If
+//! the completed transfers do not account for the difference between two reads, timed-out ones must
+//! account for the rest. Such a set of timed-out transfers is an *explanation*.
 //!
 //! An account's *residual* is the part of its change that is not explained yet. It is positive if
 //! the account must still receive money. The residuals a=-5, b=+2, c=+3, for example, are explained
 //! by a transfer of 5 from a to b and one of 3 from b to c.
 //!
 //! Transfers with the same accounts and amount form a *class*. They are interchangeable, so the
-//! search chooses classes, and of each class the transfer that was invoked first is used first.
+//! search chooses classes. Within a class, transfers are used in the order of their invocation,
+//! because an earlier one can take effect wherever a later one can. So a count for each class
+//! suffices to say which transfers are used up.
 //!
 //! This is a subset-sum problem, which is solved by a depth-first search with a limit on its steps.
 //! It takes the account with the largest residual, and tries each class that moves that account in
@@ -21,7 +27,8 @@ use crate::history::{Call, History, Time, Transfer};
 /// more, and is not worth it: `ledger` has other partial orders of the history to try.
 const STEPS_PER_EXPLANATION: u64 = 20_000;
 
-/// For each class, how many of its transfers are used. It is empty while none is.
+/// For each class, how many of its transfers are used. It stays empty until the first transfer is
+/// used, so a missing entry means 0.
 pub(super) type Usage = Vec<u32>;
 
 /// What the transfers of a class do. The amount is positive, and the accounts differ. `ledger`
@@ -158,7 +165,8 @@ struct Search<'a> {
     residual: Vec<i64>,
     /// The classes of the transfers on the current branch.
     chosen: Vec<usize>,
-    /// Classes that an earlier branch has tried: choosing them now would only permute its lists.
+    /// The classes that an earlier branch has tried. The order within an explanation does not
+    /// matter: once the branch of A has covered "A, B", the branch of B need not try "B, A".
     excluded: Vec<usize>,
     found: Vec<Vec<usize>>,
 }
@@ -173,6 +181,7 @@ impl Search<'_> {
             self.found.push(self.chosen.clone());
             return;
         }
+        // This also ends the recursion, so `chosen` never grows beyond the allowance.
         if needed > self.allowance_left() as u64 {
             return;
         }
@@ -183,6 +192,8 @@ impl Search<'_> {
                 break;
             }
             let Effect { from, to, amount } = self.pool.classes[class].effect;
+            // The transfer explains a loss of `from` and a gain of `to`, so it is subtracted from
+            // the residuals: a transfer of 5 turns from=-5 and to=+5 into 0 and 0.
             self.residual[from] += amount;
             self.residual[to] -= amount;
             self.chosen.push(class);
@@ -215,13 +226,15 @@ impl Search<'_> {
                 outgoing += transfers;
             }
         }
+        // One transfer can serve a receiver and a payer at once, so the counts are not added.
         incoming.max(outgoing)
     }
 
     /// The classes to try next, each as a pair of its [`Search::growth`] and its index, the most
     /// promising first.
     fn ranked_candidates(&self, effort: &mut Effort<'_>) -> Vec<(i64, usize)> {
-        // Every explanation has a transfer that moves this account in the right direction.
+        // If an account has a residual, every explanation has a transfer that moves it in the right
+        // direction. So trying the classes of only one such account loses no explanation.
         let largest = self.residual.iter().enumerate().max_by_key(|(_, residual)| residual.abs());
         // Only a bank without accounts has no largest residual.
         let Some((account, &residual)) = largest else { return Vec::new() };
@@ -229,13 +242,16 @@ impl Search<'_> {
         let candidates = if residual < 0 { &classes.outgoing } else { &classes.incoming };
         effort.spend(candidates.len());
 
-        // The last transfer must leave no residual, which is cheaper to test here than in the
-        // recursive call.
+        // If the allowance permits only one more transfer, that transfer must clear both of its
+        // accounts. This is cheaper to test here than in the recursive call.
         let is_last = self.allowance_left() <= 1;
         let mut ranked = Vec::new();
         for &class in candidates {
             let effect = self.pool.classes[class].effect;
-            if (!is_last || self.clears_both_accounts(effect)) && self.is_available(class) {
+            if is_last && !self.clears_both_accounts(effect) {
+                continue;
+            }
+            if self.is_available(class) {
                 ranked.push((self.growth(effect), class));
             }
         }

@@ -1,11 +1,13 @@
-//! Topological sorting of a fixed graph, by Kahn's algorithm, in linear time.
+//! Topological sorting of a fixed graph, by Kahn's algorithm, in linear time. The checks of
+//! transactions use it on edges of the form "must come before", where a cycle is a violation.
 //!
 //! A node is placed once all its predecessors are. Nodes on a cycle wait for each other and are
 //! never placed, and neither are the nodes behind them. With the edges a→b, b→c, c→b and c→d, only
 //! a is placed; b and c are on a cycle, and d is behind it.
 //!
-//! A graph is given as the successors and the predecessors of each node. A node's *place* is its
-//! index in the order.
+//! Nodes are numbered from 0. A graph is given as two `Rows` tables, which have a row for each node
+//! with its successors or its predecessors. An edge may occur several times, and then counts as
+//! often in both tables. A node's *place* is its index in the order.
 
 use super::rows::Rows;
 
@@ -52,7 +54,8 @@ pub(super) fn places(nodes: u32, order: &[u32]) -> Vec<u32> {
     places
 }
 
-/// The nodes that lie on a cycle or between two cycles. It is empty if the graph has no cycle.
+/// The nodes that lie on a cycle, or on a path from one cycle to another. The latter cannot be told
+/// apart by sorting. The result is empty exactly if the graph has no cycle.
 pub(super) fn cyclic_nodes(nodes: u32, edges: &[(u32, u32)]) -> Vec<u32> {
     let successors = successors(nodes, edges);
     let predecessors = predecessors(nodes, edges);
@@ -63,8 +66,11 @@ pub(super) fn cyclic_nodes(nodes: u32, edges: &[(u32, u32)]) -> Vec<u32> {
     cyclic_among_unplaced(&successors, &predecessors, &places(nodes, &order))
 }
 
-/// The unplaced nodes, without those that only lie behind a cycle, where a search for a cycle would
-/// waste its time. This runs the same algorithm backwards, from the nodes without a successor.
+/// The unplaced nodes from which a cycle can be reached. A search for a cycle would waste its time
+/// on the others, such as d in the module's example.
+///
+/// This is Kahn's algorithm backwards. A *dead end* is a node without a remaining successor, which
+/// cannot be on a cycle. Removing it may turn its predecessors into dead ends too.
 pub(super) fn cyclic_among_unplaced(
     successors: &Rows<u32>,
     predecessors: &Rows<u32>,

@@ -1,6 +1,10 @@
 //! Read uncommitted: the writes of committed transactions form no cycle (Adya's PL-1, which forbids
 //! the dirty write, G0).
 //!
+//! A key is a *register*, which holds the last value written, or a *list* of appended elements. A
+//! *version* is what a committed transaction leaves in a key: its last write of a register, or any
+//! of its appends. The graph has an edge from the writer of a version to the writer of a later one.
+//!
 //! At this level reads may return uncommitted and intermediate values, so this check cannot share
 //! the other levels' matching of reads with writes, which fails at such a read. Reads still reveal
 //! the order of writes: a list has the order of its appends, and a transaction that reads a
@@ -46,8 +50,9 @@ pub(crate) fn judge(history: &History, report: &Report, budget: &Budget<'_>) -> 
 #[derive(Clone, Copy)]
 struct Writes {
     count: u32,
-    /// The committed transaction that a read of this value identifies, if there is one. Only such
-    /// values give edges: a guess at the writer could close a false cycle.
+    /// The writer, if the value was written only once and that write is a version. Otherwise it is
+    /// `None` and the value gives no edges, because a guess at the writer could close a false
+    /// cycle.
     installed_by: Option<u32>,
 }
 
@@ -82,6 +87,7 @@ struct Graph<'a> {
 
 fn check(history: &History) -> Result<(), Evidence> {
     let mut graph = Graph { history, writes: index_writes(history), edges: Vec::new() };
+    // A key that is never read as a list keeps the empty list, whose `reader` is never used.
     let mut longest_reads = vec![LongestRead { list: &[], reader: 0 }; history.keys.len()];
     for (reader, operation) in (0u32..).zip(&history.operations) {
         // Only a successful transaction has a reply that says what it read, and is known to have
@@ -92,13 +98,15 @@ fn check(history: &History) -> Result<(), Evidence> {
         graph.add_registers(reader)?;
         for Access { key, kind } in history.accesses(reader) {
             let AccessKind::ReadList(Some(list)) = kind else { continue };
-            // The longest read of each list is added at the end, and its prefixes have no further
-            // edges. A read that diverges from it is added at once. That is no violation by itself,
-            // because the read may contain appends that were rolled back.
+            // A read such as [1 2 3] has all edges of its prefix [1 2]. So only the longest read of
+            // each list is kept, and its edges are added after this loop.
             let longest = &mut longest_reads[key.0 as usize];
-            if list.len() > longest.list.len() && list.starts_with(longest.list) {
+            let extends_longest = list.len() > longest.list.len() && list.starts_with(longest.list);
+            if extends_longest {
                 *longest = LongestRead { list, reader };
             } else if !longest.list.starts_with(list) {
+                // The read diverges, as [1 4] does from [1 2 3], so it has edges of its own. That
+                // is no violation by itself, because 4 may be an append that was rolled back.
                 graph.add_list(*key, list, reader)?;
             }
         }
@@ -114,19 +122,20 @@ fn check(history: &History) -> Result<(), Evidence> {
 
 fn index_writes(history: &History) -> Map<(Key, Value), Writes> {
     let mut index: Map<(Key, Value), Writes> = Map::default();
+    // For each register, the last transaction met that writes it; `u32::MAX` before the first.
     let mut last_writer = vec![u32::MAX; history.keys.len()];
     for (writer, operation) in (0u32..).zip(&history.operations) {
         // Backwards, so that the first write met of each key is the final one.
         for Access { key, kind } in history.accesses(writer).iter().rev() {
-            // A transaction's write of a register is a version only if it is its last of the key. A
-            // write of the initial value is not used either, because a read of that value may not
-            // have seen the write. Every append stays in its list.
             let (value, is_version) = match *kind {
+                // Only a transaction's last write of a register is a version. A write of the
+                // initial value is left out too: a read of that value may have come before it.
                 AccessKind::Write(value) => {
                     let is_final = last_writer[key.0 as usize] != writer;
                     last_writer[key.0 as usize] = writer;
                     (value, is_final && !is_initial(history, value))
                 }
+                // A later append does not replace an earlier one, so each is a version.
                 AccessKind::Append(value) => (value, true),
                 _ => continue,
             };
@@ -143,7 +152,8 @@ fn index_writes(history: &History) -> Map<(Key, Value), Writes> {
     index
 }
 
-/// Whether a register can hold this value without any write.
+/// Whether a register can hold this value without any write. Nil stands for a missing key, whatever
+/// the history's initial value is.
 fn is_initial(history: &History, value: Value) -> bool {
     value == history.initial || value == Value::NIL
 }
@@ -181,18 +191,22 @@ impl Graph<'_> {
                 }
                 _ => continue,
             };
-            // Many stores return 0 for a missing key. So a 0 that nobody wrote is not reported as
-            // an invented value, even if the history has another initial value. A read of the
-            // initial value needs no writer, and so gives no edge. A list has no such exceptions:
-            // it starts empty, so each element needs an append.
-            let is_default_zero =
-                *history.value(value) == Datum::Int(0) && !self.writes.contains_key(&(key, value));
-            if is_default_zero || is_initial(history, value) {
+            // A read of the initial value needs no writer, and so gives no edge.
+            if is_initial(history, value) {
                 continue;
             }
+            // Many stores return 0 for a missing key. So a 0 that nobody wrote is not reported as
+            // an invented value, even if the history has another initial value.
+            let is_default_zero =
+                *history.value(value) == Datum::Int(0) && !self.writes.contains_key(&(key, value));
+            if is_default_zero {
+                continue;
+            }
+            // Any other value must have been written, even if the read gives no edge.
+            let writes = self.writes_of(key, value, transaction)?;
             // A transaction that read another's version and then wrote the key has replaced that
             // version. A read of its own write says nothing about other transactions.
-            if let Some(writer) = self.writes_of(key, value, transaction)?.installed_by
+            if let Some(writer) = writes.installed_by
                 && writer != transaction
                 && let Some(&own_value) = later_writes.get(&key)
             {
@@ -209,6 +223,8 @@ impl Graph<'_> {
         let mut occurrences: Map<Value, u32> = Map::default();
         let mut previous: Option<Version> = None;
         for &value in list {
+            // Unlike a register, a list has no initial value, so every element needs an append. It
+            // may occur as often as it was appended.
             let writes = self.writes_of(key, value, reader)?;
             let count = occurrences.entry(value).or_default();
             *count += 1;
@@ -240,7 +256,8 @@ impl Graph<'_> {
         if cyclic.is_empty() {
             return None;
         }
-        // Every node is a transaction, so each counts towards the length of the cycle.
+        // The closure says which nodes count towards the length of a cycle. Here all do, because
+        // every node is a transaction.
         let writers = short_cycle::shortest(nodes, &pairs, &cyclic, |_| true);
 
         // Several keys or reads may order the same two writers. Any one of them proves the edge, so
@@ -261,6 +278,7 @@ impl Graph<'_> {
     fn dirty_write(&self, cycle: &[&Overwrite]) -> Evidence {
         let clauses: Vec<String> = cycle.iter().map(|edge| self.clause(edge)).collect();
         let reason = format!("{}: dirty write (G0)", clauses.join("; "));
+        // The later writer of each edge is the earlier writer of the next, so none is left out.
         evidence(cycle.iter().flat_map(|edge| [edge.earlier.writer, edge.shown_by]), reason)
     }
 

@@ -15,8 +15,13 @@
 //! than y=2. That edge W2→W1 closes a cycle with W1→W2.
 //!
 //! A *session* is the sequence of one process's transactions. A transaction's *causal past* is all
-//! that leads to it through sessions and reads. The nodes of the graph are the numbers of the
-//! transactions, followed by *helpers* that stand for prefixes of lists.
+//! that leads to it through sessions and reads. A *list* is a key to which values are appended, so
+//! each read of it returns a prefix of its final content.
+//!
+//! The `Facts` number the transactions, and give for each read the writer `from` of its value. For
+//! a list, that is only the writer of the last element. The nodes of the graph are the numbers of
+//! the transactions, followed by *helpers*. A helper stands for a prefix of a list: it comes after
+//! all writers of that prefix, and before its readers.
 
 use super::causes::{self, CausalOrder, PrefixRead};
 use super::edges::RequiredEdges;
@@ -28,7 +33,8 @@ use crate::budget::Budget;
 use crate::history::History;
 use crate::verdict::Level;
 
-/// Judges one of the three levels. If it holds, the returned order is empty.
+/// Judges one of the three levels. If it holds, the returned order is empty: the absence of a cycle
+/// decides the level, so no order is kept.
 pub(super) fn check(
     history: &History,
     facts: &Facts,
@@ -45,13 +51,14 @@ pub(super) fn check(
         }
     }
     let mut prefixes = Rows::default();
-    // Only causal consistency has sessions, and needs a path from every writer in a list to its
-    // readers. At the other levels the edge from the last writer and the order of appends put these
-    // writers before the reader.
+    // Only causal consistency has sessions. It also needs the helpers, because the reader of a list
+    // has every writer of that list in its causal past. The other levels only need those writers to
+    // precede the reader. That follows from the order of appends and the last writer's edge.
     if level == Level::Causal {
         facts.visit_session_order(history, &mut |earlier, later| edges.add(earlier, later));
         prefixes = add_list_prefixes(facts, &mut nodes, &mut edges);
     }
+    // Edges stay in the order of their addition, so this count separates the two kinds.
     let causal_edges = edges.all().len();
 
     // The remaining edges order writes. They pass on no knowledge: an append can follow another
@@ -64,6 +71,8 @@ pub(super) fn check(
         // Read committed has no further edges.
         _ => Ok(()),
     };
+    // The inference ends early if the budget runs out, or if it finds a violation by itself. An
+    // example is a read of a key's initial value by a reader that saw a writer of that key.
     if let Err(outcome) = inferred {
         return outcome;
     }
@@ -92,14 +101,17 @@ fn proof(
         let later = cycle[(at + 1) % cycle.len()];
         // An edge that was not inferred needs no third transaction.
         let Some(reader) = edges.reader_behind((earlier, later)) else { continue };
+        // The edge was inferred because `reader` knew of `earlier`, and yet read from `later`. So
+        // the proof needs the path along which the reader learned of `earlier`.
         let predecessors = topological::predecessors(nodes, &edges.all()[..causal_edges]);
         proof.extend(causes::causal_path(&predecessors, earlier, reader));
-        // The path can lack the reader: read atomic has no helpers, so no edge leads to a reader
-        // from a writer in the middle of its list. The reader must still be in the proof. If it
-        // read a value that was written twice, `explore` tries the other writer only for a reader
-        // in the proof.
+        // Under read atomic there may be no such path: without helpers, no edge leads from a writer
+        // in the middle of a list to its reader. So the reader is added here too. Otherwise a false
+        // violation could be reported: the reader may have read a value that was written twice, and
+        // the caller retries with the other writer only if that reader is in the proof.
         proof.push(reader);
     }
+    // Helpers are not in the history.
     proof.retain(|&node| is_transaction(node));
     proof
 }
@@ -153,7 +165,8 @@ fn add_append_orders(facts: &Facts, edges: &mut RequiredEdges) {
         return;
     }
     let writers = facts.writers_by_key();
-    // For each transaction, the key of the last list that showed one of its appends.
+    // For each transaction, the key of the last list that showed one of its appends, or `u32::MAX`
+    // if none did. With the key instead of a flag, the table need not be cleared for each list.
     let mut last_list_of = vec![u32::MAX; facts.len()];
     for list in &facts.lists {
         // If every read found the list empty, nothing orders its appends.

@@ -1,8 +1,13 @@
 //! Writes the sentence for a cycle of dependencies among transactions, and for a single step.
 //!
-//! A step names two transactions, by their positions in the history, and a key. The values that
-//! were read and written are looked up here. A function returns `None` if the history has no such
-//! access, and the caller then uses a general sentence.
+//! A *step* says why one transaction precedes another. It names the *first* transaction (`before`)
+//! and the *second* (`after`) by their positions in the history, and the key that orders them. The
+//! values that were read and written are looked up here. A function returns `None` if the history
+//! has no such access, and the caller then uses a general sentence.
+//!
+//! A key is a *register*, which holds the last value written, or a *list* of appended elements. A
+//! read is *external* if it shows what other transactions wrote, which a read of a register after
+//! the reader's own write does not.
 //!
 //! In an *anti-dependency* (`Why::Overwrites`), the first transaction read a key and missed the
 //! second's write of it. Well-known anomalies get a sentence of their own; any other cycle is told
@@ -43,7 +48,8 @@ pub(super) fn describe(history: &History, cycle: &[Step], note: &str) -> Option<
     Some(format!("{story}{note}: {}", anomaly.name()))
 }
 
-/// The last value that the second transaction of a step wrote to its key.
+/// The last value that the second transaction of a step wrote to its key. Sentences name this write
+/// because it is the state in which that transaction left the key.
 fn last_write(phrases: &Phrases<'_>, step: &Step) -> Option<Value> {
     phrases.written(step.after, step.key?).last().copied()
 }
@@ -75,7 +81,8 @@ fn new_read<'a>(phrases: &Phrases<'a>, step: &Step) -> Option<(KeyRead<'a>, Valu
     None
 }
 
-/// "process 0 and process 1 both read x=0, and both replaced it".
+/// "process 0 and process 1 both read x=0, and both replaced it". In a lost update, two
+/// transactions each missed the other's write of the same key.
 fn lost_update(phrases: &Phrases<'_>, one: &Step, other: &Step) -> Option<String> {
     let first_read = old_read(phrases, one)?;
     let second_read = old_read(phrases, other)?;
@@ -93,8 +100,9 @@ fn lost_update(phrases: &Phrases<'_>, one: &Step, other: &Step) -> Option<String
     ))
 }
 
-/// "process 0 read x=0 and wrote y=1": the half of a write skew that is the reader in the
-/// anti-dependency `as_reader`, and the writer in `as_writer`.
+/// "process 0 read x=0 and wrote y=1". In a write skew, two transactions each missed the other's
+/// write, of different keys. This describes one of them: it misses a write in the step `as_reader`,
+/// and its own write is missed in the step `as_writer`.
 fn skewed_writer(phrases: &Phrases<'_>, as_reader: &Step, as_writer: &Step) -> Option<String> {
     let transaction = as_reader.before;
     let read = old_read(phrases, as_reader)?;
@@ -102,9 +110,11 @@ fn skewed_writer(phrases: &Phrases<'_>, as_reader: &Step, as_writer: &Step) -> O
     Some(format!("{} read {read} and {wrote}", phrases.name(transaction)))
 }
 
-/// "process 2 read x=1 and y=0": the reader of a long fork that has the anti-dependency `missed`.
+/// "process 2 read x=1 and y=0". In a long fork, two readers each saw one of two writes and missed
+/// the other. This describes the reader of the anti-dependency `missed`.
 fn forked_reader(phrases: &Phrases<'_>, cycle: &[Step], missed: &Step) -> Option<String> {
     let reader = missed.before;
+    // Writers and readers alternate in the cycle, so the step into a reader is the write it saw.
     let seen = cycle.iter().find(|step| step.after == reader)?;
     let (new, _) = new_read(phrases, seen)?;
     let old = old_read(phrases, missed)?;
@@ -118,8 +128,9 @@ fn step_by_step(phrases: &Phrases<'_>, cycle: &[Step]) -> Option<String> {
     if let Some(last) = steps.iter().rposition(|step| step.why == Why::Overwrites) {
         steps.rotate_left((last + 1) % cycle.len());
     }
-    // The shorter sentence says that the reader came after the writer, or saw it. An order of two
-    // writes says neither, and is told step by step.
+    // A cycle of two steps has a shorter sentence: a reader came after a writer or saw it, and yet
+    // missed its write. That does not fit if the first step is an order of two writes, so such a
+    // cycle is described step by step.
     if let [first, missed] = &steps[..]
         && missed.why == Why::Overwrites
         && matches!(first.why, Why::Session | Why::RealTime | Why::ReadsFrom)
@@ -177,8 +188,9 @@ fn clause(phrases: &Phrases<'_>, step: &Step) -> Option<String> {
             format!("{first} read {read} without {}", last_write_by(phrases, step)?)
         }
         Why::WriteOrder => {
-            // Appends of two transactions can alternate, but the first of one precedes the last of
-            // the other. Of a register, only the last write is a version.
+            // The appends of two transactions can alternate in a list. The clause stays true if it
+            // names the first append of the first transaction, and the last append of the second.
+            // For a register it names the last write of each, because others may see only that one.
             let key = step.key?;
             let written = phrases.written(step.before, key);
             let is_list = phrases.appends(step.before, key);
@@ -231,8 +243,8 @@ enum Support {
 }
 
 /// The key that shows a step best. It has to be found again, because an [`Edge`] has no key. Both
-/// transactions access that key, so the keys of the first suffice. Among equally good keys, the
-/// highest wins.
+/// transactions access that key, so the keys of the first suffice. Any of several equally good keys
+/// would do; the comparison of the pairs happens to pick the highest.
 fn best_key(phrases: &Phrases<'_>, step: &Step) -> Option<(Support, Key)> {
     let accesses = phrases.history.accesses(step.before);
     let mut keys: Vec<Key> = accesses.iter().map(|access| access.key).collect();
@@ -255,12 +267,12 @@ fn support(phrases: &Phrases<'_>, step: &Step) -> Option<Support> {
     match step.why {
         Why::ReadsFrom => new_read(phrases, step).map(|_| Support::Shown),
         Why::WriteOrder => {
-            // Appends of two transactions can alternate, so the first of one is compared with the
-            // last of the other. A read of a list shows their order directly. Without such a read,
-            // only the order of the two transactions can support the step. A register has no reads
-            // of a list, so for it the choice of the values does not matter.
+            // These are the two appends that `clause` names. For a register the values are not
+            // used, and only prove that both transactions wrote the key.
             let older = *phrases.written(step.before, key).first()?;
             let newer = last_write(phrases, step)?;
+            // A read of a list shows the order directly. Without such a read, as for any register,
+            // only the order of the two transactions can support the step.
             let in_lists = order_in_lists(history, key, older, newer);
             Some(in_lists.unwrap_or_else(|| order(phrases, step.before, step.after)))
         }
@@ -274,10 +286,11 @@ fn support(phrases: &Phrases<'_>, step: &Step) -> Option<Support> {
             if read.is_list {
                 return Some(Support::Shown);
             }
-            // A register's value lacks older writes too. The write was missed only if it is newer
-            // than the value that was read, which is certain if that is the initial value.
+            // A read of a register has one value, and so lacks the older writes too. The write was
+            // missed only if it is newer than that value.
             match first_writer(history, key, read.values[0]) {
                 Some(source) => Some(order(phrases, source, step.after)),
+                // Nobody wrote the value, so it is the initial one, which precedes every write.
                 None => Some(Support::Shown),
             }
         }
@@ -316,9 +329,9 @@ fn visibly_precedes(phrases: &Phrases<'_>, before: u32, after: u32) -> bool {
     })
 }
 
-/// How the first read of a list that has one of the two elements supports `older` coming first. A
-/// list only grows, so if it has just one of them, that one was appended first. Returns `None` if
-/// no read has either.
+/// Whether the reads of a list show or contradict that `older` was appended before `newer`. The
+/// first read that has either element decides. It need not have both: a list only grows, so an
+/// element that the read lacks was appended later. Returns `None` if no read has either.
 fn order_in_lists(history: &History, key: Key, older: Value, newer: Value) -> Option<Support> {
     let accesses = (0..history.operations.len() as u32).flat_map(|i| history.accesses(i));
     for access in accesses.filter(|access| access.key == key) {

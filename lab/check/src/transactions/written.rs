@@ -1,11 +1,12 @@
 //! An index from each key and value to the transactions that wrote it.
 //!
-//! `extract` looks up every read here, to find the write that it saw. Writes that nobody may see,
-//! because their transaction failed or overwrote them, are indexed too, so that a read of one is
-//! reported as an aborted or an intermediate read, and not as a value that was never written. An
-//! append to a list counts as a write of the appended element.
+//! The module `extract` looks up every read here, to find the write that it saw. A key is a
+//! *register*, which holds the last value written, or a *list* of appended elements. An append
+//! counts as a write of the appended element.
 //!
-//! A key is a *register*, which holds the last value written, or a *list* of appended elements.
+//! Writes that no other transaction may see are indexed too, so that a read of one gets the right
+//! name. It is an *aborted read* if the writer failed, and an *intermediate read* if the writer
+//! wrote the key again. Without these entries, both would look like a value that nobody wrote.
 
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
@@ -64,6 +65,8 @@ impl WriteIndex {
             is_list: vec![false; keys],
         };
         let mut is_register = vec![false; keys];
+        // For each key, the last transaction met that writes it. It shows whether the current
+        // transaction has written the key too, without a set that is cleared for each transaction.
         let mut last_writer = vec![NONE; keys];
         for writer in 0..count as u32 {
             let has_failed = history.operations[writer as usize].outcome == Outcome::Failed;
@@ -104,8 +107,9 @@ impl WriteIndex {
         Ok(index)
     }
 
-    /// A key that nobody wrote is a list if it was read as one. Otherwise a read of elements that
-    /// were never appended would be reported as unclear, and not as a violation.
+    /// Marks a key that nobody wrote as a list if it was read as one. Suppose that a read returns
+    /// x=`[1]`, and nobody appended to x. That is a violation. But if x counted as a register,
+    /// `extract` would reject the form of the read, and the verdict would be unknown.
     fn mark_keys_read_as_lists(&mut self, history: &History, is_register: &[bool]) {
         for reader in 0..history.operations.len() as u32 {
             for access in history.accesses(reader) {
@@ -125,11 +129,12 @@ impl WriteIndex {
                 self.writes.push(Write { writer, status, next: NONE });
             }
             Entry::Occupied(mut head) => {
-                // If a transaction writes one value to a register twice, only the later write
-                // matters, and that was inserted first. In a list, both elements remain.
-                // Transactions are indexed one after the other, so only the head of the linked list
-                // can be by the same writer.
+                // Transactions are indexed one after the other, and a new write becomes the head.
+                // So if this transaction has a write in the linked list, the head is one.
                 let is_repeated = self.writes[*head.get() as usize].writer == writer;
+                // If a transaction writes one value to a register twice, only its later write
+                // matters. That write is indexed already, because accesses are visited backwards.
+                // Two appends of one value both stay in their list, so both are indexed.
                 if is_repeated && !self.is_list[key as usize] {
                     return;
                 }

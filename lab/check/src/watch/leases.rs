@@ -1,8 +1,12 @@
 //! Lease timing: a lease does not end early, and is not renewed once it was revoked.
 //!
-//! Clients build locks on leases, so either fault can give a lock to two holders. A *renewal* is a
-//! grant or a keep-alive that succeeded. A lease must last for its time to live (TTL) from the
-//! invocation of its last renewal, because the store cannot have started the timer before that.
+//! A *lease* is a timer in etcd. The keys that are attached to it are deleted when it expires or is
+//! revoked. Clients build locks on leases, so either fault can give a lock to two holders.
+//!
+//! A *renewal* is a grant or a keep-alive that succeeded. A lease must last for its time to live
+//! (TTL) from the invocation of its last renewal, because the store cannot have started the timer
+//! before that. Operations are named by their *position* in the history, which is sorted by
+//! invocation. The *revision* is the store's counter of changes.
 //!
 //! No reply reports that a lease has expired. But its keys are deleted then, and a *watch*, which
 //! streams the changes of keys to a client, sees that. So if a lease with a TTL of 5 s is renewed
@@ -45,7 +49,7 @@ struct Deletion {
     revision: i64,
     /// The time at which a watch received the event. The lease had ended by then.
     seen_at: Time,
-    /// The time at which the first put of the key was invoked.
+    /// The time at which the first put of the key was invoked. The deletion cannot be earlier.
     first_put_at: Time,
 }
 
@@ -86,8 +90,9 @@ fn leases(history: &History) -> BTreeMap<i64, Lease> {
     for (position, operation) in (0..).zip(&history.operations) {
         let Call::Etcd(request) = &operation.call else { continue };
         // Grants and revocations excuse the store, so they count whenever they may have taken
-        // effect. Renewals bind the store, so they count only if they succeeded. A revocation also
-        // counts if it was refused, which can only hide a violation.
+        // effect: a revocation explains an early end, and a new grant a renewal after the end.
+        // Renewals bind the store, so they count only if they succeeded. A revocation also counts
+        // if it was refused, which can only hide a violation.
         match **request {
             Request::LeaseGrant { id, ttl } if succeeded(operation) => {
                 let lease = leases.entry(id).or_default();
@@ -113,7 +118,8 @@ fn leases(history: &History) -> BTreeMap<i64, Lease> {
 fn renewed_after_revocation(history: &History, id: i64, lease: &Lease) -> Option<Evidence> {
     let at = |position: u32| &history.operations[position as usize];
     // Only a successful revocation counts. One that did not find the lease may have overtaken a
-    // grant that timed out, and the lease may then exist after it.
+    // grant that timed out, and the lease may then exist after it. The revocation that completed
+    // first is taken, because a renewal that follows any revocation also follows that one.
     let successful = lease.revocations.iter().copied().filter(|&position| succeeded(at(position)));
     let revocation = successful.min_by_key(|&position| at(position).completed)?;
     let renewal =
@@ -146,29 +152,16 @@ fn ended_early(history: &History, id: i64, lease: &Lease, deletion: Deletion) ->
     }
     let at = |position: u32| &history.operations[position as usize];
     let Deletion { key, revision, seen_at, .. } = deletion;
-    let grants = || lease.grants.iter().map(|&(position, ttl)| (position, at(position), ttl));
 
-    // `granted` is the last grant that certainly took effect before the deletion. The lease that
-    // has ended came from that grant, or from one that may have taken effect between it and the
-    // deletion. Only the shortest TTL among those is certain. If one of them is 0, it was not
-    // recorded, and nothing can be concluded.
-    let (last_grant, granted, _) = grants().rfind(|(_, grant, _)| is_before(grant, deletion))?;
-    let possible =
-        grants().filter(|(_, grant, _)| !grant.precedes(granted) && grant.invoked <= seen_at);
-    let ttl = possible.map(|(_, _, ttl)| ttl).min().filter(|&ttl| ttl > 0)?;
-
-    // `next_grant` is the first grant that may have started a later lease with this ID. A renewal
-    // that has not completed before that grant may have renewed the later lease, and so does not
-    // count.
-    let next_grant =
-        grants().find(|(_, grant, _)| !is_before(grant, deletion) && !grant.precedes(granted));
-    let is_own = |renewal: &Operation| next_grant.is_none_or(|(_, next, _)| renewal.precedes(next));
-    let last_own = lease.renewals.iter().copied().rfind(|&position| is_own(at(position)));
-    // Positions are in the order of invocation, so the larger one is the later renewal. The grant
-    // itself is a renewal, even if it overlaps `next_grant`.
-    let last_renewal = last_own.map_or(last_grant, |renewal| renewal.max(last_grant));
+    // Find the last grant that certainly took effect before the deletion. Without one, it is not
+    // known when the lease began.
+    let &(last_grant, _) =
+        lease.grants.iter().rfind(|&&(grant, _)| is_before(at(grant), deletion))?;
+    let ttl = certain_ttl(history, lease, at(last_grant), seen_at)?;
+    let last_renewal = last_certain_renewal(history, lease, last_grant, deletion);
 
     let renewed_at = at(last_renewal).invoked;
+    // The TTL comes from the input, and may be too large for nanoseconds.
     let earliest_end = renewed_at.saturating_add(ttl.saturating_mul(NANOSECONDS_PER_SECOND));
     if seen_at >= earliest_end {
         return None;
@@ -183,12 +176,64 @@ fn ended_early(history: &History, id: i64, lease: &Lease, deletion: Deletion) ->
     Some(Evidence { operations: vec![last_renewal], reason, ..Evidence::default() })
 }
 
+/// The TTL in seconds that a lease had at least, if its end was seen at `seen_at`. `last_grant` is
+/// the last grant that certainly took effect before that end.
+///
+/// The lease came from `last_grant`, or from another grant that may have taken effect after it and
+/// before the end. Only the shortest of their TTLs is certain. The result is `None` if one of those
+/// TTLs was not recorded, because that one may be the shortest.
+fn certain_ttl(
+    history: &History,
+    lease: &Lease,
+    last_grant: &Operation,
+    seen_at: Time,
+) -> Option<i64> {
+    let may_have_started_lease = |position: u32| {
+        let grant = &history.operations[position as usize];
+        !grant.precedes(last_grant) && grant.invoked <= seen_at
+    };
+    let possible = lease.grants.iter().filter(|&&(position, _)| may_have_started_lease(position));
+    let shortest = possible.map(|&(_, ttl)| ttl).min()?;
+    if shortest > 0 { Some(shortest) } else { None }
+}
+
+/// The position of the last renewal that cannot belong to a later lease than the one that ended
+/// with `deletion`. `last_grant` is the position of the last grant that certainly took effect
+/// before the deletion.
+///
+/// For example, an ID is granted at second 0, its key is deleted at 6, and the ID is granted again
+/// at 10. A keep-alive at 11 then does not count. Without the second grant it would count: it
+/// succeeded, so the lease should still have existed at 11.
+fn last_certain_renewal(
+    history: &History,
+    lease: &Lease,
+    last_grant: u32,
+    deletion: Deletion,
+) -> u32 {
+    let at = |position: u32| &history.operations[position as usize];
+    // A grant may have started a later lease unless it certainly came before the deletion: by its
+    // own reply, or because it completed before `last_grant` began.
+    let may_start_later_lease =
+        |grant: &Operation| !is_before(grant, deletion) && !grant.precedes(at(last_grant));
+    let mut grants = lease.grants.iter().map(|&(position, _)| at(position));
+    let next_grant = grants.find(|&grant| may_start_later_lease(grant));
+
+    // A renewal that has not completed before that grant began may have renewed the later lease.
+    let is_own = |renewal: &Operation| next_grant.is_none_or(|next| renewal.precedes(next));
+    let last_own = lease.renewals.iter().copied().rfind(|&position| is_own(at(position)));
+    // `last_grant` always counts as a renewal, even if it overlaps `next_grant`. The larger
+    // position is the later invocation.
+    last_own.map_or(last_grant, |renewal| renewal.max(last_grant))
+}
+
 /// Whether a grant has certainly taken effect before a deletion.
 fn is_before(grant: &Operation, deletion: Deletion) -> bool {
     match grant.reply() {
-        // The reply has the store's revision, its counter of changes, at the time of the grant.
+        // The reply has the store's revision at the time of the grant, or 0 if that was not
+        // recorded. A grant creates no revision, so with an equal one it came after the deletion.
         Some(Reply::Etcd(reply)) if reply.revision > 0 => reply.revision < deletion.revision,
-        // The revision was not recorded. But a key can only be deleted after it was put.
+        // Without a revision, only time can show the order. A grant that completed before the key
+        // was first put has also completed before the key was deleted.
         Some(_) => grant.completed <= deletion.first_put_at,
         // A grant without a reply may take effect at any later time, or never.
         None => false,
@@ -251,6 +296,7 @@ impl Owners {
         let mut owners = Owners::default();
         for operation in &history.operations {
             let Call::Etcd(request) = &operation.call else { continue };
+            // Only a failed request is sure to have changed nothing. One that timed out counts.
             if operation.outcome == Outcome::Failed {
                 continue;
             }

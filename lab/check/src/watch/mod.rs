@@ -1,9 +1,23 @@
-//! The nine watch guarantees and lease timing, over recorded watch streams.
+//! Checks the watches and leases in a recorded history of etcd.
 //!
 //! A *watch* streams the changes of a range of keys to a client, as events with revisions. The
-//! *revision* is etcd's counter of changes. etcd promises that these events are ordered, unique,
-//! reliable, atomic, resumable and bookmarkable (etcd's "API guarantees"). Its robustness suite
-//! also checks the filter, the previous value and the creation flag.
+//! *revision* is etcd's counter of changes. A *lease* is a timer, at whose end the keys that are
+//! attached to it are deleted.
+//!
+//! The first six of the nine watch guarantees are from etcd's "API guarantees", and the other three
+//! from its robustness suite:
+//!
+//! - `ordered`: events come in the order of their revisions.
+//! - `unique`: no change is delivered twice.
+//! - `atomic`: the events of one revision come in one response.
+//! - `reliable`: no change between the first and the last event is missing.
+//! - `resumable`: a stream that starts at a revision begins with the first change from there on.
+//! - `bookmarkable`: a progress notification comes after all changes up to its revision.
+//! - `filter`: every event is about a watched key, and none is older than the requested start.
+//! - `previous`: an event has the right previous value, if the watch asked for that.
+//! - `created`: the event of a put says "created" exactly if the key did not exist.
+//!
+//! The modules divide the work as follows:
 //!
 //! - `record` collects every change that any stream or reply reported.
 //! - `streams` checks each stream by itself, and against that record. A missing event is only
@@ -44,6 +58,7 @@ pub fn check(history: &History) -> Vec<WatchFinding> {
             findings.push(WatchFinding { guarantee, verdict });
         }
     }
+    // This does not depend on watches: replies alone can show a renewal after a revocation.
     if history.operations.iter().any(leases::is_grant) {
         findings.push(WatchFinding { guarantee: "lease-timing", verdict: leases::check(history) });
     }
@@ -54,6 +69,8 @@ pub fn check(history: &History) -> Vec<WatchFinding> {
 fn judge_streams(history: &History, record: &Record<'_>, guarantee: &str) -> Verdict {
     for stream in &history.watches {
         if let Some(violation) = streams::violation(guarantee, stream, record) {
+            // Evidence can list only operations, and an event is not one. So the sentence names the
+            // stream, by its client and its line in the input.
             let reason =
                 format!("stream of client {}, line {}: {violation}", stream.client, stream.line);
             return Verdict::Violated(Evidence { reason, ..Evidence::default() });

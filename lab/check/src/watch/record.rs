@@ -23,7 +23,8 @@ pub(super) struct Record<'a> {
     by_revision: BTreeMap<i64, Vec<(Key, Change)>>,
     /// The changes of each key with their revisions, ascending.
     by_key: HashMap<Key, Vec<(i64, Change)>, foldhash::fast::FixedState>,
-    /// The stretches of revisions without a gap, ascending.
+    /// The stretches of revisions without a gap, ascending. If changes are known at the revisions
+    /// 2, 3, 4 and 7, the runs are `2..=4` and `7..=7`.
     runs: Vec<RangeInclusive<i64>>,
     /// The revisions for which a reply shows all changes.
     complete: HashSet<i64, foldhash::fast::FixedState>,
@@ -72,6 +73,8 @@ impl<'a> Record<'a> {
         record
     }
 
+    /// Adds one report of a change. Several streams and a reply may report the same change; the
+    /// first report is kept, and the others are compared with it.
     fn note(&mut self, revision: i64, key: Key, change: Change) {
         let changes = self.by_revision.entry(revision).or_default();
         let Some((_, known)) = changes.iter().find(|(changed, _)| *changed == key) else {
@@ -105,12 +108,13 @@ impl<'a> Record<'a> {
             self.complete.insert(revision);
         }
         match (&**request, &reply.body) {
-            // A put always changes its key. A deletion does so only if its reply counts a removed
-            // key; otherwise the reply's revision is that of an earlier request.
+            // `Nothing` is the reply of a successful put, which always changes its key.
             (Request::Put(put), ReplyBody::Nothing) => self.note_put(revision, put),
+            // The reply of a deletion only counts the removed keys. With 0 nothing changed, and the
+            // revision is that of an earlier request. With more than 1 the keys are not known.
             (Request::Delete(range), ReplyBody::Deleted(1)) => self.note_delete(revision, range),
-            // A deletion of several keys does not say which they were. A transaction counts only if
-            // its branch was recorded; its puts then need no reply of their own.
+            // A transaction counts only if the input recorded which branch ran. The replies of its
+            // steps may still be missing. A put needs no reply, but a deletion needs its count.
             (Request::Txn(txn), ReplyBody::Txn { succeeded: Some(succeeded), replies }) => {
                 let branch = if *succeeded { &txn.then } else { &txn.otherwise };
                 for (index, step) in branch.iter().enumerate() {
@@ -198,9 +202,15 @@ impl<'a> Record<'a> {
         changes[..earlier].last().copied()
     }
 
-    /// Whether a change of `key` between two recorded revisions may be missing from the record.
-    /// This can take a step for each revision in between.
+    /// Whether a change of `key` may be missing from the record, at a revision strictly between the
+    /// recorded revisions `after` and `before`. Callers report no violation if so, because that
+    /// change could explain what they saw.
     pub(super) fn may_lack_change(&self, key: Key, after: i64, before: i64) -> bool {
+        // A gap counts even if a stream of this key covers it, which can only hide a violation.
+        // Without a gap, the loop below visits only revisions that are in the record.
+        if self.has_gap(after, before) {
+            return true;
+        }
         // The record has what happened to this key at a revision in two cases: a reply lists all
         // changes of that revision, or a stream that watches the key covers the revision, and would
         // have reported a change.
@@ -210,7 +220,7 @@ impl<'a> Record<'a> {
             })
         };
         let is_known = |revision: i64| self.complete.contains(&revision) || is_covered(revision);
-        self.has_gap(after, before) || !(after + 1..before).all(is_known)
+        !(after + 1..before).all(is_known)
     }
 
     /// Whether the record has no change at all for some revision from `first` to `last`.
@@ -236,13 +246,16 @@ fn shows_all_changes(request: &Request, body: &ReplyBody) -> bool {
             let mut has_change = false;
             for (index, step) in branch.iter().enumerate() {
                 match (step, replies.get(index)) {
+                    // A read, or a deletion that found no key, changes nothing.
                     (TxnOp::Range(_), _) | (TxnOp::Delete(_), Some(TxnReply::Deleted(0))) => {}
+                    // These change exactly the key that the request names.
                     (TxnOp::Put(_), _)
                     | (
                         TxnOp::Delete(DeleteRange { end: RangeEnd::Single, .. }),
                         Some(TxnReply::Deleted(1)),
                     ) => has_change = true,
-                    // This deletion may have removed keys that the reply does not name.
+                    // This deletion names a range, or its count was not recorded. Either way, it is
+                    // not known which keys it removed.
                     (TxnOp::Delete(_), _) => return false,
                 }
             }

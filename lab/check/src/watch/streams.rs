@@ -1,6 +1,9 @@
 //! The guarantees of one watch stream, with a function for each. They are those of etcd's "API
 //! guarantees" and of its robustness suite. A *watch* streams the changes of a range of keys to a
-//! client, as events. Each has a *revision*, which is etcd's counter of changes.
+//! client, as events. Each has a *revision*, which is etcd's counter of changes and starts at 1.
+//!
+//! A stream is a sequence of *responses*. A response has events, or is a *progress notification*,
+//! which only names a revision up to which all events have been sent.
 //!
 //! Each function states its guarantee, and returns a sentence about the first violation. Some
 //! compare the stream with the *record* of all known changes. For example, if a put was answered at
@@ -76,12 +79,12 @@ fn unique(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
 fn atomic(stream: &WatchStream) -> Option<String> {
     let mut last_revision = None;
     for response in &stream.responses {
-        // A response without events, such as a progress notification, splits nothing. Comparing
-        // with the previous events suffices, because a revision that returns later violates
-        // `ordered`.
+        // A response without events, such as a progress notification, splits nothing.
         let (Some(first), Some(last)) = (response.events.first(), response.events.last()) else {
             continue;
         };
+        // It suffices to compare with the event just before this response. If a revision returns
+        // after other revisions, `ordered` reports that.
         if last_revision == Some(first.revision) {
             let revision = first.revision;
             return Some(format!("the events of revision {revision} came in two responses"));
@@ -93,7 +96,8 @@ fn atomic(stream: &WatchStream) -> Option<String> {
 
 /// No change between the first and the last event is missing, and all reports of a change agree.
 fn reliable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
-    // The record does not know which report is wrong, so any stream gets the blame.
+    // A conflict means that two streams or replies reported one change differently. The record does
+    // not know which report is wrong, so the first stream that is checked gets the blame.
     if let Some(conflict) = &record.conflict {
         return Some(conflict.clone());
     }
@@ -129,6 +133,7 @@ fn resumable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
 /// A progress notification promises that every change up to its revision has been delivered. So
 /// none of them is missing, and none comes later. A client may resume after that revision.
 fn bookmarkable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
+    // The highest revision of a notification so far; 0 before the first.
     let mut promised = 0;
     let mut delivered: HashSet<(i64, Key)> = HashSet::new();
     // The first revision that the stream must cover. If it started "from now on", only its first
@@ -196,9 +201,12 @@ fn wrong_previous(event: &WatchEvent, record: &Record<'_>) -> Option<String> {
     let name = record.key_name(event.key);
     let revision = event.revision;
 
-    // A previous pair that was not recorded is not checked.
-    let Some(pair) = event.previous.as_ref()? else {
-        // A compaction may have discarded the previous pair, and a gap may hide a deletion.
+    // If the input did not record this field, there is nothing to check.
+    let reported_pair = event.previous.as_ref()?;
+    let Some(pair) = reported_pair else {
+        // The event says that there was no previous pair. That is right after a deletion. After a
+        // put it has two excuses: a compaction, which discards old values, may have removed the
+        // pair, or a gap may hide a deletion.
         let must_have_one = matches!(last_change, Change::Put(_))
             && !record.may_be_compacted
             && !record.may_lack_change(event.key, changed_at, revision);
@@ -210,13 +218,16 @@ fn wrong_previous(event: &WatchEvent, record: &Record<'_>) -> Option<String> {
         ));
     };
 
-    // A revision that is not positive was not recorded in the input, and is not compared.
+    // The event has a previous pair. It is right if the last recorded change wrote it. `modified`
+    // is the revision that wrote the pair. If that is not positive, the input did not record it,
+    // and only the value is compared.
     let modified = pair.modified;
     let is_unrecorded = modified <= 0;
     if last_change == Change::Put(pair.value) && (is_unrecorded || modified == changed_at) {
         return None;
     }
-    // A pair that is newer than the last recorded change may have been written in a gap.
+    // A pair that is newer than the last recorded change may have been written in a gap. No gap
+    // excuses an older pair, because the recorded change has replaced it.
     let may_be_newer = is_unrecorded || modified > changed_at;
     if may_be_newer && record.may_lack_change(event.key, changed_at, revision) {
         return None;

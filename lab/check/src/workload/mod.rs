@@ -22,15 +22,16 @@ use crate::generate::Random;
 use crate::history::{Call, Datum, History, ModelKind, Operation, Outcome, Reply, Time};
 
 /// The longest delay of a request or a reply, in ticks, the simulation's unit of time. The number
-/// is arbitrary, but see `LONGEST_PAUSE`.
+/// is arbitrary; only its ratio to `LONGEST_PAUSE` matters.
 const LONGEST_DELAY: usize = 20;
 
 /// The longest pause of a process between a reply and its next call, in ticks. It is shorter than
 /// the delays, so that most processes have a call in flight and operations overlap.
 const LONGEST_PAUSE: usize = 10;
 
-/// A split brain lasts for this number of operations times the number of processes. The longer it
-/// is, the more certain it is that one half misses a write of the other.
+/// In a *split brain*, two halves of the processes use separate copies of the store. It lasts for
+/// this number of operations times the number of processes. The longer it is, the more certain it
+/// is that one half misses a write of the other.
 const SPLIT_OPERATIONS_PER_PROCESS: usize = 40;
 
 /// The simulated store, which determines the level of the history.
@@ -41,8 +42,8 @@ pub enum Store {
     /// One log of writes; each process reads from a replica of its own that lags behind it, but
     /// never behind the process's own writes.
     Sequential,
-    /// A replica for each process, gossip in causal order, and the later Lamport stamp wins
-    /// everywhere: causal convergence.
+    /// Each process has a replica, and replicas exchange writes in causal order. Of two concurrent
+    /// writes, every replica keeps the one with the later Lamport timestamp: causal convergence.
     Convergent,
     /// Like `Convergent`, but the write that arrives last wins: causal memory without convergence.
     CausalMemory,
@@ -133,6 +134,7 @@ impl Workload {
                 let middle = self.operations / 2;
                 let split_length = match self.plant {
                     Plant::SplitBrain => SPLIT_OPERATIONS_PER_PROCESS * processes,
+                    // With an empty range, the store never splits.
                     _ => 0,
                 };
                 Box::new(SingleCopy::new(processes, keys, middle..middle + split_length))
@@ -149,6 +151,7 @@ impl Workload {
         let mut random = Random::new(self.seed);
         let mut store = self.new_store();
         let mut events: Vec<Event> = Vec::with_capacity(self.operations);
+        // Each process has exactly one request here. `Reverse` makes the earliest arrival the top.
         let mut in_flight = BinaryHeap::new();
         for process in 0..self.processes {
             // The processes start at slightly different times.
@@ -160,10 +163,12 @@ impl Workload {
                 in_flight.pop().expect("every process is always in the queue");
             let completed = arrival + ticks_up_to(LONGEST_DELAY, &mut random);
             let key = random.below(self.keys);
+            // The store first does its background work, such as replication.
             store.advance(events.len(), process, &mut random);
             let mut event = Event { process, key, read: None, write: None, invoked, completed };
             if random.percent(self.write_percent) {
-                // Each value is written once, and differs from the initial 0.
+                // Each value is written once, and differs from the initial 0. So the checker and
+                // the plants can tell from a value which write a read saw.
                 let value = events.len() as i64 + 1;
                 store.write(process, key, value);
                 event.write = Some(value);
@@ -180,6 +185,7 @@ impl Workload {
     fn build(&self, events: &[Event]) -> History {
         let name = format!("{:?} {} operations, seed {}", self.store, self.operations, self.seed);
         let mut builder = Builder::new(name, "generated", ModelKind::Register);
+        // Every key of the simulated stores starts as 0, so a read of 0 needs no write.
         let initial = builder.value(Datum::Int(0));
         builder.history_mut().initial = initial;
         for event in events {
@@ -195,6 +201,8 @@ impl Workload {
                 // This does not occur: every event reads or writes.
                 (None, None) => continue,
             };
+            // A generated operation comes from no file. So the builder assigns its ID, and its line
+            // is 0.
             let id = builder.id(None);
             builder.push(Operation {
                 process,
@@ -211,7 +219,8 @@ impl Workload {
     }
 }
 
-/// A request on its way to the store. Requests are ordered by their arrival.
+/// A request on its way to the store. The derived order compares `arrival` first, so that field
+/// must stay the first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Request {
     arrival: Time,

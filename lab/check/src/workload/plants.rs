@@ -25,7 +25,9 @@ impl Event {
     }
 }
 
-/// Makes a process read a, then b, and then a again, although a was written only once.
+/// Makes a process read a, then b, and then a again, although a was written only once. This
+/// violates monotonic reads. A read that is only outdated in real time would not suffice, because
+/// sequential consistency allows it.
 pub(super) fn stale_read(events: &mut [Event]) {
     for at in events.len() / 2..events.len() {
         if let Some(replaced) = value_seen_replaced(events, at) {
@@ -35,13 +37,16 @@ pub(super) fn stale_read(events: &mut [Event]) {
     }
 }
 
-/// If the event `at` is a read: a value of its key that its process had read earlier, before it
-/// read another one. The initial value, and the value that the event returned, are passed over.
-/// That is stricter than a violation needs, and at worst moves the plant to a later event.
+/// The stale value to give to the event `at`, or `None` if that event is no suitable read. It is a
+/// value that the same process had read from the same key, before it read another one. If the
+/// process read 4 and then 7, and reads 9 at `at`, the result is 4.
 fn value_seen_replaced(events: &[Event], at: usize) -> Option<i64> {
     let Event { process, key, read: Some(current), write: None, .. } = events[at] else {
         return None;
     };
+    // The values that the process read from the key, the latest first. The initial value and the
+    // current value are skipped. That is stricter than a violation needs, and at worst moves the
+    // plant to a later event.
     let mut earlier_values = events[..at]
         .iter()
         .rev()
@@ -78,8 +83,9 @@ pub(super) fn lost_update(events: &mut [Event]) {
     }
 }
 
-/// Makes a process see the writes of another one out of order. The writer sets x to 1, x to 2, and
-/// then y to 3; the reader gets 3 from y, and then 1 from x.
+/// Makes a process see the writes of another one out of order, which violates monotonic writes. The
+/// writer sets x to 1, x to 2, and then y to 3. The reader gets 3 from y, and then 2 from x. That
+/// last read is changed to return 1.
 pub(super) fn reordered_session(events: &mut [Event]) {
     for at in events.len() / 2..events.len() {
         if let Some(older) = value_before_seen_write(events, at) {
@@ -89,22 +95,26 @@ pub(super) fn reordered_session(events: &mut [Event]) {
     }
 }
 
-/// If the event `at` can be the last read in the example of [`reordered_session`]: the older value
-/// to give it.
+/// The older value to give to the event `at`, or `None` if that event cannot be the last read in
+/// the example of [`reordered_session`]. The comments below use the values of that example.
 fn value_before_seen_write(events: &[Event], at: usize) -> Option<i64> {
     let Event { process: reader, key, read: Some(value), write: None, .. } = events[at] else {
         return None;
     };
-    // A read of the initial value has no source, and is passed over.
+    // `source` is the write of x=2, which the event read. A read of the initial value has no
+    // source, and is passed over.
     let source = events[..at].iter().rposition(|event| event.write == Some(value))?;
     let writer = events[source].process;
     // To miss one's own write would violate read your writes instead.
     if writer == reader {
         return None;
     }
+    // `older` is the write of x=1. It must be by the same writer, so that the order of that
+    // process's writes alone puts it before `source`.
     let older =
         events[..source].iter().rfind(|event| event.process == writer && event.writes(key))?;
 
+    // Look for the read of y=3: the reader saw a write that the writer made after `source`.
     let since_source = &events[source + 1..at];
     let is_later_write = |value: i64| {
         since_source.iter().any(|event| event.process == writer && event.write == Some(value))
@@ -112,13 +122,13 @@ fn value_before_seen_write(events: &[Event], at: usize) -> Option<i64> {
     let mut saw_later_write = false;
     for event in since_source.iter().filter(|event| event.process == reader) {
         // If the reader has used the key since, the stale value would also violate monotonic reads
-        // or read your writes, and not only the order of the writer's session.
+        // or read your writes, and not only monotonic writes.
         if event.key == key {
             return None;
         }
         saw_later_write = saw_later_write || event.read.is_some_and(is_later_write);
     }
     // Without having seen a later write of the writer, the reader would only be stale, which does
-    // not violate the order of that session.
+    // not violate monotonic writes.
     if saw_later_write { older.write } else { None }
 }

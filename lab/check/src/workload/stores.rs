@@ -11,7 +11,7 @@ use crate::generate::Random;
 /// A store of registers that serves one operation at a time.
 pub(super) trait SimulatedStore {
     /// Does the background work, such as replication, that precedes an operation of `process`.
-    /// `served` is the number of operations so far.
+    /// `served` is the number of operations so far. It is called once before each read or write.
     fn advance(&mut self, served: usize, process: usize, random: &mut Random);
 
     fn read(&self, process: usize, key: usize) -> i64;
@@ -46,8 +46,8 @@ impl SimulatedStore for SingleCopy {
     fn advance(&mut self, served: usize, _process: usize, _random: &mut Random) {
         let should_be_split = self.split_during.contains(&served);
         if should_be_split && !self.is_split {
-            // Both halves start from the same state. Afterwards the second copy is never used
-            // again, which loses its writes.
+            // The split begins, and both halves start from the same state. When it ends, all
+            // processes return to the main copy. Nothing is merged, so the other writes are lost.
             self.copies[1] = self.copies[0].clone();
         }
         self.is_split = should_be_split;
@@ -88,26 +88,32 @@ impl SimulatedStore for LaggingLog {
     fn advance(&mut self, _served: usize, process: usize, random: &mut Random) {
         let processes = self.applied.len();
         let lag = random.below(LAG_PER_PROCESS * processes);
+        // Early in the run, the lag can exceed the length of the log.
+        let target = self.length.saturating_sub(lag);
         // A replica never goes back, or its process could see an older state after a newer one.
-        self.applied[process] = self.applied[process].max(self.length.saturating_sub(lag));
+        self.applied[process] = self.applied[process].max(target);
     }
 
     fn read(&self, process: usize, key: usize) -> i64 {
         let writes = &self.writes_by_key[key];
         let visible = writes.partition_point(|&(index, _)| index <= self.applied[process]);
+        // If the replica has applied no write of the key, the key still has its initial 0.
         writes[..visible].last().map_or(0, |&(_, value)| value)
     }
 
     fn write(&mut self, process: usize, key: usize, value: i64) {
         self.length += 1;
         self.writes_by_key[key].push((self.length, value));
-        // Without this, the process could miss its own write.
+        // The process must see its own write. Its replica holds a prefix of the log, so it has to
+        // apply all earlier writes too.
         self.applied[process] = self.length;
     }
 }
 
 /// A replica for each process. Now and then a replica fetches all writes that another one has, and
-/// so never gets a write without those that causally precede it.
+/// so never gets a write without those that causally precede it. A write *causally precedes* the
+/// writes that are made at a replica which has it. Two writes are *concurrent* if neither precedes
+/// the other.
 pub(super) struct Gossip {
     winner: Winner,
     /// The writes that each process made, in order.
@@ -128,7 +134,8 @@ pub(super) enum Winner {
 /// with more gossip, fewer writes are concurrent.
 const GOSSIP_PERCENT: usize = 30;
 
-/// A Lamport timestamp, with the writer to break ties. Its order agrees with causality.
+/// A Lamport timestamp, with the writer to break ties. A write gets a higher `clock` than all
+/// writes that its replica has, so its stamp is later than those of the writes that precede it.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Stamp {
     clock: u64,
@@ -146,7 +153,8 @@ struct Write {
 struct Replica {
     /// The Lamport clock: the largest clock of a write that this replica has.
     clock: u64,
-    /// How many writes of each process this replica has.
+    /// How many writes of each process this replica has. A count suffices, because they are always
+    /// the first writes of that process.
     received: Vec<usize>,
     /// The winning write of each key.
     current: Vec<Write>,
@@ -154,6 +162,7 @@ struct Replica {
 
 impl Gossip {
     pub(super) fn new(processes: usize, keys: usize, winner: Winner) -> Gossip {
+        // Each key starts with a write of 0 at clock 0, which loses against every real write.
         let current = (0..keys).map(|key| Write { key, ..Write::default() }).collect();
         let replica = Replica { clock: 0, received: vec![0; processes], current };
         Gossip {
@@ -174,7 +183,8 @@ impl Gossip {
                 *received = available;
             }
         }
-        // A write must not be applied after one that causally follows it.
+        // Apply the writes in the order of their stamps, which agrees with causality. Otherwise,
+        // under `LastToArrive`, a write could replace one that causally follows it.
         missing.sort_by_key(|write| write.stamp);
         let replica = &mut self.replicas[to];
         for write in missing {
