@@ -10,9 +10,14 @@
 //!
 //! A *prefix* is a partial linearization that ends with a read, and its *cost* is the number of
 //! timed-out transfers in it. Cheap prefixes are the most promising, because they leave more
-//! transfers for later differences. `gap` extends a prefix by one read. This module keeps only the
-//! best few extensions, the *beam*. At a dead end it returns to a *checkpoint*, which is a saved
+//! transfers for later differences. The module `gap` extends a prefix by one read and the transfers
+//! before it. This module keeps only the best few extensions, the *beam*. At a *dead end*, no
+//! prefix of the beam can be extended. The search then returns to a *checkpoint*, which is a saved
 //! beam, and passes that place again with a wider beam.
+//!
+//! A prefix considers the successful operations in the order of invocation, and counts in `opened`
+//! how many it has considered. Each of those is either *placed* in the prefix, or is still *open*:
+//! a candidate for being placed next.
 //!
 //! A beam search discards prefixes, so it can prove that an order exists, but not that none does.
 //! Its steps are limited to a number that is linear in the length of the history. Its constants are
@@ -29,11 +34,12 @@ struct BeamLimits {
     /// How many prefixes the beam keeps.
     width: usize,
     /// When the search adopts these limits, it restarts from a checkpoint. This is how many
-    /// checkpoints it goes back from the last one.
+    /// checkpoints it goes back from the last one before the dead end.
     rewind: usize,
     /// By how much the cost may rise from one read to the next.
     depth: usize,
-    /// How many higher costs are still tried after the lowest that explains a read.
+    /// How many higher costs are still tried after the lowest that explains a read. The cheapest
+    /// explanation need not be the true one.
     slack: usize,
     /// How many sets of timed-out transfers are tried for one difference.
     explanations: usize,
@@ -53,15 +59,15 @@ const ATTEMPTS: [BeamLimits; 6] = [
 /// More frequent checkpoints take more memory, and rarer ones repeat more work at a dead end.
 const READS_PER_CHECKPOINT: usize = 16;
 
-/// So many reads at the start keep a wide beam. The initial balances are unknown, so only later
-/// reads show which concurrent transfers precede the very first.
+/// How many reads at the start of the history are placed with a wide beam. The initial balances are
+/// unknown, so only later reads show which concurrent transfers precede the first read.
 const FIRST_READS: usize = 12;
 
 /// The width of the beam for those reads.
 const FIRST_WIDTH: usize = 1024;
 
-/// Every subset of its concurrent transfers explains the very first read. So many are generated,
-/// for the beam to choose from.
+/// How many prefixes are generated for the first read, for the beam to choose from. A limit is
+/// needed because every subset of the transfers that are concurrent with that read explains it.
 const FIRST_CANDIDATES: usize = 8 * FIRST_WIDTH;
 
 /// Prefixes that differ only in their timed-out transfers get at most the beam's width divided by
@@ -81,7 +87,8 @@ const STEPS_PER_OPERATION: u64 = 1_200;
 const PREFIX_BYTES: usize = 128;
 const SEGMENT_BYTES: usize = 48;
 
-/// The positions of the operations in a linearizable order, if the search finds one.
+/// The positions of the operations in a linearizable order, if the search finds one. `None` is no
+/// verdict: the history may be unsupported, too hard, or not linearizable.
 pub(super) fn linearize(history: &History, budget: &Budget<'_>) -> Option<Vec<u32>> {
     if !history.operations.iter().all(is_supported) {
         return None;
@@ -111,7 +118,7 @@ fn is_supported(operation: &Operation) -> bool {
 /// The operations that one extension placed: some transfers, and then a read.
 struct Segment {
     operations: Box<[u32]>,
-    /// The index of the previous segment in the trail.
+    /// The index of the previous segment in `Search::trail`, or `None` for the first segment.
     parent: Option<usize>,
 }
 
@@ -135,9 +142,11 @@ impl<'a> Search<'a, '_> {
         let reads = self.successful.iter().filter(is_read).count();
         let mut beam = vec![Prefix::default()];
         let mut checkpoints: Vec<Vec<Prefix>> = Vec::new();
-        // The number of reads in each prefix of the beam, and that number at the furthest dead end.
+        // The number of reads in each prefix of the beam.
         let mut placed = 0;
+        // The value of `placed` at the furthest dead end so far.
         let mut dead_end = 0;
+        // The row of `ATTEMPTS` that is in use.
         let mut attempt = 0;
         while placed < reads {
             if placed % READS_PER_CHECKPOINT == 0 {
@@ -158,17 +167,22 @@ impl<'a> Search<'a, '_> {
                 continue;
             }
 
-            // The wrong decision may lie far before the read that cannot be explained.
+            // A dead end, unless the budget is used up. Try again with the next, wider limits.
             attempt += 1;
             if attempt == ATTEMPTS.len() || self.extender.effort.is_exhausted() {
                 return None;
             }
+            // A repeated attempt can fail earlier than the one before it. The beam must still stay
+            // wide until it has passed the furthest dead end.
             dead_end = dead_end.max(placed);
+            // The wrong decision may lie far before the read that cannot be explained, so a wider
+            // attempt also goes further back, at most to the start.
             let checkpoint =
                 (placed / READS_PER_CHECKPOINT).saturating_sub(ATTEMPTS[attempt].rewind);
             placed = checkpoint * READS_PER_CHECKPOINT;
             beam = checkpoints[checkpoint].clone();
         }
+        // Every prefix of the beam explains all reads now, so any of them will do.
         Some(self.whole_order(&beam[0]))
     }
 
@@ -194,9 +208,9 @@ impl<'a> Search<'a, '_> {
         Some(longer)
     }
 
-    /// Opens all operations that may come before the prefix's next read, or be that read. An *open*
-    /// operation is a successful one that is a candidate for being placed. The *horizon* is the
-    /// first completion of an open read: whatever is invoked later must follow that read.
+    /// Opens all operations that may come before the prefix's next read, or be that read. The
+    /// *horizon* is the first completion of an open read. An operation that is invoked later must
+    /// follow that read, so it is no candidate yet.
     fn open_candidates(&self, prefix: &mut Prefix) {
         let mut horizon = prefix.horizon(self.history);
         while let Some(&next) = self.successful.get(prefix.opened) {
@@ -217,11 +231,13 @@ impl<'a> Search<'a, '_> {
     fn cheapest_extensions(&mut self, beam: &[Prefix], limits: &BeamLimits) -> Option<Vec<Prefix>> {
         let mut extensions = Vec::new();
         let mut slack = limits.slack;
+        // The beam is sorted by cost.
         let lowest = beam[0].cost;
-        // A gap cannot have more timed-out transfers than the history has.
+        // An extension cannot add more timed-out transfers than the history has.
         let highest = lowest + self.extender.timed_out_transfers().min(limits.depth);
         for cost in lowest..=highest {
             for prefix in beam.iter().filter(|prefix| prefix.cost <= cost) {
+                // How many timed-out transfers this prefix may add without exceeding `cost`.
                 let allowance = cost - prefix.cost;
                 self.extender.extend(prefix, allowance, limits.explanations, &mut extensions);
             }
@@ -264,6 +280,7 @@ impl<'a> Search<'a, '_> {
         kept
     }
 
+    /// Moves the operations that the last extension placed from the prefix to the shared trail.
     fn move_segment_to_trail(&mut self, prefix: &mut Prefix) {
         let operations: Box<[u32]> = std::mem::take(&mut prefix.segment).into();
         self.extender.effort.add_memory(size_of_val(&*operations) + SEGMENT_BYTES);
@@ -275,6 +292,8 @@ impl<'a> Search<'a, '_> {
     /// read sees those transfers, so their order need only respect real time, as the order of
     /// invocation does.
     fn whole_order(&self, prefix: &Prefix) -> Vec<u32> {
+        // The trail links each segment to the previous one, so the parts are collected last first:
+        // the transfers that were never opened, the open ones, and then the segments.
         let mut backwards: Vec<&[u32]> = vec![&self.successful[prefix.opened..], &prefix.open];
         let mut next = prefix.parent;
         while let Some(index) = next {
@@ -295,7 +314,9 @@ fn adds_variety(kept: &[Prefix], candidate: &Prefix, width: usize) -> bool {
             continue;
         }
         twins += 1;
-        if twins >= width / TWIN_DIVISOR || other.usage == candidate.usage {
+        let has_too_many_twins = twins >= width / TWIN_DIVISOR;
+        // `usage` says which timed-out transfers a prefix has placed.
+        if has_too_many_twins || other.usage == candidate.usage {
             return false;
         }
     }

@@ -81,6 +81,7 @@ pub const ALGORITHM: &str = "dependencies";
 /// transaction takes its snapshot after the previous transaction of its process has committed.
 pub(crate) fn session_snapshot_isolation(history: &History, budget: &Budget<'_>) -> Verdict {
     let mut judge = Judge::new(history, budget);
+    // Without facts, the verdict is the same for both variants of snapshot isolation.
     if let Ok(facts) = &mut judge.facts {
         facts.snapshots = Snapshots::FollowSession;
     }
@@ -114,6 +115,8 @@ pub struct Judge<'a, 'b> {
 impl<'a, 'b> Judge<'a, 'b> {
     /// Finds the write that each read saw, which all levels need. The budget applies to each level.
     pub fn new(history: &'a History, budget: &Budget<'b>) -> Judge<'a, 'b> {
+        // No writers are chosen yet: a read of a value that several transactions wrote is assumed
+        // to have seen the likeliest one. `explore` tries the others.
         let facts = facts_of(history, &ChosenWriters::default());
         Judge { history, budget: *budget, facts, pieces: Vec::new() }
     }
@@ -137,14 +140,18 @@ impl<'a, 'b> Judge<'a, 'b> {
                 return Verdict::Unknown(Exhausted { limit, progress: (*why).to_string() });
             }
         };
+        // A transaction that read one key twice and saw two writes violates every level but read
+        // committed. `explore` does not look for such reads.
         if let Some(found) = facts.unrepeatable_read_at(level) {
             return Verdict::Violated(self.evidence_of_contradiction(found));
         }
 
         // One anomaly often violates several levels, and a piece is judged much faster than the
-        // whole history. `violates` needs no `snapshots` here: a judge for the session variant
-        // judges only one level, and so has no earlier pieces.
+        // whole history. `violates` knows only plain snapshot isolation. That suffices, because
+        // `session_snapshot_isolation` judges only one level, and so has no earlier pieces.
         if let Some(known) = self.pieces.iter().find(|piece| violates(&piece.history, level)) {
+            // `origin` has the positions of the piece's transactions in the history. A new piece is
+            // built from them, because this level may need fewer, and the known piece is kept.
             let piece = Piece::of(self.history, &known.origin);
             return Verdict::Violated(self.evidence_of_piece(piece, level));
         }
@@ -158,6 +165,8 @@ impl<'a, 'b> Judge<'a, 'b> {
         }
     }
 
+    /// The evidence for a *contradiction*: reads of one key that are wrong without any cycle, such
+    /// as a read of a value that nobody wrote. It has few transactions, and needs no reduction.
     fn evidence_of_contradiction(&self, found: &Contradiction) -> Evidence {
         let reason = contradiction::describe(self.history, found);
         let mut operations = found.operations.clone();
@@ -172,7 +181,8 @@ impl<'a, 'b> Judge<'a, 'b> {
         let snapshots = self.facts.as_ref().map_or(Snapshots::AnyAge, |facts| facts.snapshots);
         let mut violates_level = |part: &History| violates_with(part, level, snapshots);
         // The violation is proved already, but the piece may not show it alone, or not within the
-        // small budget of a trial. It is then reported as it is.
+        // small budget of `violates_with`. A reduction could then not tell which transactions are
+        // needed, so the piece is reported as it is.
         let sufficient = violates_level(&piece.history);
         let piece = if sufficient { piece.smallest(&mut violates_level) } else { piece };
 
@@ -197,6 +207,8 @@ impl<'a, 'b> Judge<'a, 'b> {
         level: Level,
         snapshots: Snapshots,
     ) -> Option<(String, Vec<Edge>)> {
+        // The same steps as in `level`: reads that are wrong by themselves need no cycle, so they
+        // come first.
         let facts = match facts_of(&piece.history, &ChosenWriters::default()) {
             Ok(facts) => Facts { snapshots, ..facts },
             Err(FactsError::Contradiction(found)) => {

@@ -1,4 +1,6 @@
-//! A topological order that is maintained while edges are added (Pearce and Kelly 2006).
+//! A topological order that is maintained while edges are added (Pearce and Kelly 2006). The
+//! search for an order of transactions adds and removes edges here, and learns at once whether an
+//! edge closes a cycle.
 //!
 //! A node's *place* is its index in the order. A new edge that points forwards changes nothing. For
 //! an edge that points backwards, only nodes between its two ends can be out of order. Those that
@@ -46,6 +48,7 @@ impl Graph {
         self.added.push(AddedEdge { from, to, next_out, next_in });
     }
 
+    /// Removes the newest added edge, if there is one. Being the newest, it heads both its lists.
     fn pop(&mut self) {
         let Some(AddedEdge { from, to, next_out, next_in }) = self.added.pop() else { return };
         self.newest_out[from as usize] = next_out;
@@ -77,6 +80,7 @@ impl Graph {
 /// An acyclic graph, and an order of its nodes in which every edge points forwards.
 pub(super) struct Order {
     graph: Graph,
+    /// The place of each node.
     places: Vec<u32>,
     /// The number of the current search. Each search has a new one, so `visited_in` is never reset.
     search: u32,
@@ -85,7 +89,8 @@ pub(super) struct Order {
     /// For each node, how the last forward search reached it: the previous node, and the index of
     /// the added edge from there, or [`NONE`].
     reached_by: Vec<(u32, u32)>,
-    /// The nodes that were moved since the caller last emptied this list.
+    /// The nodes that were moved since the caller last emptied this list. The caller need only
+    /// check these nodes again.
     pub(super) moved: Vec<u32>,
     /// How many nodes all searches have expanded. This counts against the caller's budget.
     pub(super) steps: u64,
@@ -96,13 +101,15 @@ pub(super) struct Order {
 pub(super) struct BlockingPath {
     pub(super) nodes: Vec<u32>,
     /// The indexes of the added edges on the path. The first edge that was added has index 0.
+    /// Fixed edges are left out, because the caller can undo only added ones.
     pub(super) added_edges: Vec<u32>,
 }
 
 impl Order {
-    /// Starts with the fixed `edges`. `schedule` gets the successors and the predecessors of each
-    /// node, and returns its first place, or [`UNPLACED`] if a cycle prevents that. If the edges
-    /// have a cycle, the error has the nodes that lie on a cycle or between two cycles.
+    /// Starts with the fixed `edges`, in the topological order that `schedule` chooses. `schedule`
+    /// gets the successors and the predecessors of all nodes. It returns the place of each node, or
+    /// [`UNPLACED`] for a node on or behind a cycle. If the edges have a cycle, the error has the
+    /// nodes that lie on a cycle or between two cycles.
     pub(super) fn new(
         nodes: u32,
         edges: &[(u32, u32)],
@@ -224,6 +231,7 @@ impl Order {
             next += 1;
             self.steps += 1;
             for earlier in self.graph.predecessors(node) {
+                // A node before `end` already precedes all nodes that move, so it can stay.
                 let is_between = self.places[earlier as usize] >= first_place;
                 if is_between && self.visited_in[earlier as usize] != self.search {
                     self.visited_in[earlier as usize] = self.search;
@@ -236,6 +244,10 @@ impl Order {
 
     /// Puts all `ancestors` before all `descendants`, in the places that they have together. Each
     /// group keeps its inner order, so the edges within it still point forwards.
+    ///
+    /// Edges to and from the other nodes stay valid too. An ancestor only moves earlier, and every
+    /// predecessor that it could overtake is an ancestor as well. Likewise, a descendant only moves
+    /// later, and takes its successors along.
     fn reorder(&mut self, mut ancestors: Vec<u32>, mut descendants: Vec<u32>) {
         ancestors.sort_unstable_by_key(|&node| self.place(node));
         descendants.sort_unstable_by_key(|&node| self.place(node));

@@ -21,8 +21,8 @@ pub(super) struct KeyRead<'a> {
 }
 
 impl KeyRead<'_> {
-    /// Whether the read shows what other transactions wrote. In a register, the reader's own write
-    /// hides that.
+    /// Whether the read shows what other transactions wrote. The reader's own write replaces the
+    /// value of a register, but its own append leaves the other elements of a list visible.
     pub(super) fn is_external(&self) -> bool {
         self.is_list || self.own_writes.is_empty()
     }
@@ -57,7 +57,7 @@ impl<'a> Phrases<'a> {
             return process;
         }
         match operation.line {
-            // The input has no lines.
+            // Lines count from 1. A 0 means that the input has no lines, so the ID is shown.
             0 => format!("{process} (id {})", operation.id),
             line => format!("{process} (line {line})"),
         }
@@ -86,6 +86,7 @@ impl<'a> Phrases<'a> {
                 }
                 AccessKind::Read(Some(value)) => (std::slice::from_ref(value), false),
                 AccessKind::ReadList(Some(list)) => (&list[..], true),
+                // `None` means that no result was recorded. A read of nil is `Some`.
                 AccessKind::Read(None) | AccessKind::ReadList(None) => continue,
             };
             reads.push(KeyRead { key, values, is_list, own_writes: own_writes.clone() });
@@ -100,16 +101,18 @@ impl<'a> Phrases<'a> {
         reads
     }
 
-    /// "x=1", or "x=[… 7 8]" with the end of a long list.
+    /// "x=1", or "x=[… 7 8]" with the end of a long list. The end has the newest elements, which
+    /// show how much the reader saw.
     pub(super) fn read(&self, read: &KeyRead<'_>) -> String {
         self.read_around(read, read.values.len())
     }
 
     /// Like [`Phrases::read`], but the shown part of a long list includes the element at `index`
-    /// and the one after it.
+    /// and the one after it. This is for sentences about one element, such as the first in which
+    /// two lists differ. An `index` beyond the end shows the end.
     pub(super) fn read_around(&self, read: &KeyRead<'_>, index: usize) -> String {
-        // The end is exclusive, hence the 2. Near the start of a list, more of what follows is
-        // shown.
+        // The shown part is `start..end`, so it includes `index + 1` if `end` is `index + 2`. Near
+        // the start of a list, `end` is raised so that `ELEMENTS_MAX` elements are still shown.
         let end = (index + 2).max(ELEMENTS_MAX).min(read.values.len());
         let start = end.saturating_sub(ELEMENTS_MAX);
         let mut shown = Vec::new();

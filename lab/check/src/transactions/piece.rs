@@ -24,7 +24,8 @@ use crate::history::{
 /// which makes the evidence longer but not wrong.
 const WORK_MAX: usize = 2_000_000;
 
-/// Each transaction in a trial counts as so many additional accesses, for its fixed costs.
+/// A *trial* judges a piece after one removal. Each transaction in it counts as this many
+/// additional accesses, for its fixed costs.
 const WORK_PER_TRANSACTION: usize = 4;
 
 /// How many rounds `Piece::of` spends on adding the other writers of values that a piece reads.
@@ -79,7 +80,8 @@ impl Piece {
     /// ambiguous reads.
     fn exactly(history: &History, keep: &[u32]) -> (Piece, Vec<u32>) {
         let mut part = history.restricted(keep);
-        // With the replies copied into the calls, `accesses` shows what was read.
+        // Only a reply has the results of the reads, but the function `accesses` below looks at the
+        // call. So the reply is copied into the call. Values are later erased only from the reply.
         for operation in &mut part.operations {
             if let Outcome::Ok(Reply::Txn(accesses)) = &operation.outcome {
                 operation.call = Call::Txn(accesses.clone());
@@ -105,7 +107,8 @@ impl Piece {
             }
         }
         // An outside writer is needed only if the piece also has a source of the value: one of its
-        // own writes, or the initial value. A value that was written only outside is erased.
+        // own writes, or the initial value, for which nil stands too. The read may then be part of
+        // the violation, and must not be erased. A value that was written only outside is erased.
         let mut other_writers = Vec::new();
         for (position, key, value) in written_outside {
             let is_initial = value == history.initial || value == Value::NIL;
@@ -143,13 +146,16 @@ impl Piece {
         if backward.origin.len() < forward.origin.len() { backward } else { forward }
     }
 
+    /// Tries to remove each chunk of consecutive transactions, beginning at `end`, and halves the
+    /// size of the chunks after each such pass.
     fn reduce(mut self, end: End, violates: &mut dyn FnMut(&History) -> bool) -> Piece {
         let mut work = 0;
         // The chunk is at least 1 even for an empty piece, because the loop ends only at that size.
         let mut chunk = self.origin.len().div_ceil(2).max(1);
         loop {
             let length_before = self.origin.len();
-            // So many transactions, counted from `end`, have survived this pass.
+            // How many transactions, counted from `end`, have survived this pass. It does not grow
+            // after a removal, because the next chunk then moves into the same place.
             let mut kept = 0;
             while kept < self.origin.len() {
                 let length = self.origin.len();
@@ -159,6 +165,7 @@ impl Piece {
                     End::Last => self.without(length - chunk_end, length - kept),
                 };
                 work += smaller.trial_cost();
+                // Once the work is used up, every chunk is kept without a trial, so the loops end.
                 if work <= WORK_MAX && violates(&smaller.history) {
                     self = smaller;
                 } else {
@@ -196,7 +203,8 @@ fn writes(accesses: &[Access]) -> impl Iterator<Item = (Key, Value)> {
     })
 }
 
-/// Every value and list element that the operations read, each with the count 0.
+/// Every value and list element that the operations read, each with the count 0. The caller then
+/// counts the writes of just these values.
 fn values_read(operations: &[Operation]) -> WriteCounts {
     let mut counts = WriteCounts::default();
     for access in operations.iter().flat_map(accesses) {
@@ -285,11 +293,16 @@ fn renumber_keys(piece: &mut History) -> Vec<Key> {
 type TransactionSet = HashSet<u32, foldhash::fast::FixedState>;
 
 /// The ascending positions of the transactions in a contradiction, and of the others that a piece
-/// needs to show the same contradiction. `transactions` are numbers in `facts`, not positions.
+/// needs to show the same contradiction.
+///
+/// `transactions` are *numbers*, with which `facts` counts only the transactions that took effect.
+/// A *position* is an index in the history. `facts` uses numbers, except for its ambiguous reads.
 pub(super) fn with_sources(facts: &Facts, transactions: Vec<u32>) -> Vec<u32> {
     let mut needed: TransactionSet = transactions.iter().copied().collect();
     let mut positions: Vec<u32> = Vec::new();
-    // A read is erased unless all its possible writers are in the piece.
+    // A read is erased unless all its possible writers are in the piece: the one that `facts`
+    // assumes, and the others if the read is ambiguous. `INITIAL` stands for the initial value,
+    // which needs no writer. The writers' own reads may be erased, so their sources are not added.
     for &transaction in &transactions {
         let position = facts.position[transaction as usize];
         for read in facts.reads.row(transaction) {
@@ -304,7 +317,8 @@ pub(super) fn with_sources(facts: &Facts, transactions: Vec<u32>) -> Vec<u32> {
         }
     }
     // The order of appends is known only from a read of the list, and the longest read shows all
-    // that is known. A list that was always read as empty shows no order.
+    // that is known. `order` has the writer of each element of that read. It is empty for a list
+    // that was always read as empty, which shows no order.
     for list in facts.lists.iter().filter(|list| !list.order.is_empty()) {
         if transactions.iter().any(|&writer| facts.wrote(writer, list.key)) {
             needed.insert(list.longest_reader);
@@ -318,7 +332,8 @@ pub(super) fn with_sources(facts: &Facts, transactions: Vec<u32>) -> Vec<u32> {
     positions
 }
 
-/// A transaction of unknown outcome counts only if somebody read from it, so this adds its readers.
+/// Adds the readers of the needed transactions of unknown outcome. Such a transaction is known to
+/// have taken effect only if one of its writes was read, so a piece without a reader ignores it.
 fn add_readers_of_unknown(facts: &Facts, needed: &mut TransactionSet) {
     let unknown: Vec<u32> =
         needed.iter().copied().filter(|&one| facts.is_unknown[one as usize]).collect();

@@ -2,7 +2,9 @@
 //! serializability or a stronger level. `search` adds the edges that depend on a choice.
 //!
 //! A *dependency* leads from a writer to a transaction that saw its write. An *anti-dependency*
-//! leads from a reader to a writer whose write it missed.
+//! leads from a reader to a writer whose write it missed. Both come from the *facts*, which say
+//! whose write each read saw. A key is a *register*, which holds the last value written, or a
+//! *list* of appended elements.
 //!
 //! Under serializability a transaction is one node. Under snapshot isolation it is two: its
 //! *start*, at which it reads, and its *commit*. A dependency leads from a commit to a start, and
@@ -46,7 +48,8 @@ pub(super) struct RegisterRead {
     pub(super) reader: u32,
 }
 
-/// The sorted reads of each register. The rows of lists are empty.
+/// The sorted reads of each register, with a row for each key. The rows of lists are empty, because
+/// their reads show the order of the appends, and so are handled separately.
 pub(super) fn register_reads(facts: &Facts) -> Rows<RegisterRead> {
     let is_list = &facts.list_keys();
     let reads_of = |reader: u32| {
@@ -77,11 +80,13 @@ impl PrecedenceGraph {
             Shape::Snapshot => 2 * transactions,
         };
         let mut graph = PrecedenceGraph { nodes, edges: Vec::new(), shape, transactions };
+        // A transaction starts before it commits.
         if shape == Shape::Snapshot {
             for transaction in 0..transactions {
                 graph.edges.push((graph.start(transaction), graph.commit(transaction)));
             }
         }
+        // A reader follows the writer that it saw. The initial value has no writer, and no node.
         for reader in 0..transactions {
             for read in facts.reads.row(reader).iter().filter(|read| read.from != INITIAL) {
                 graph.add_dependency(read.from, reader);
@@ -162,8 +167,11 @@ impl PrecedenceGraph {
     }
 
     /// Orders the appends of a list, and puts each reader before the first append that it missed.
+    /// `list.order` has the writer of each element in the longest read, and every other read
+    /// returned the first `length` of those elements. `writers` are all that appended to the list.
+    ///
     /// `last_list_of` is scratch space: for each transaction, the key of the last list that showed
-    /// one of its appends.
+    /// one of its appends. It works as a set that need not be cleared for the next list.
     fn add_list(
         &mut self,
         facts: &Facts,
@@ -228,9 +236,10 @@ impl PrecedenceGraph {
         for reader in readers {
             self.add_anti_dependency(reader, first);
         }
-        // Two such transactions are a lost update. With one node each, this edge closes a cycle.
-        // With two nodes each, it makes them overlap, which `search` refutes. One pair proves the
-        // violation, so a third transaction needs no edges.
+        // Two such transactions are a lost update. The loop above has added that `second` missed
+        // `first`, and this edge adds the reverse. With one node each, the two edges are a cycle.
+        // With two nodes each, they make the writers overlap, which `search` refutes. One pair
+        // proves the violation, so a third such transaction needs no edge that leads to it.
         if let Some(second) = replacers.next() {
             self.add_anti_dependency(first, second);
         }
@@ -293,7 +302,9 @@ impl PrecedenceGraph {
         let mut last_helper = None;
         for transaction in transactions {
             let invoked = facts.operation(history, transaction).invoked;
+            // Operations with equal times are concurrent, so the comparison is strict.
             let count = pending.iter().take_while(|(completed, _)| *completed < invoked).count();
+            // If nothing has completed since the last helper, that helper serves this start too.
             if count > 0 {
                 let helper = self.add_helper();
                 if let Some(previous) = last_helper {

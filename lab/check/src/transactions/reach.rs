@@ -34,7 +34,8 @@ struct Flow {
     outgoing: i128,
 }
 
-/// A limit on the initial balance of an account, and the read that sets it.
+/// A limit on the initial balance of an account, and the read that sets it. `initial` is the first
+/// field, so that `min` and `max` compare bounds by it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Bound {
     initial: i128,
@@ -52,8 +53,8 @@ struct Interval {
 }
 
 impl Interval {
-    /// The interval before the first read. No read lies beyond its ends, so their `read` and
-    /// `balance` are never reported.
+    /// The interval before the first read. It overlaps the interval of every read, so the `read`
+    /// and `balance` of its ends are placeholders that are never reported.
     const UNBOUNDED: Interval = Interval {
         low: Bound { initial: i128::MIN, read: 0, balance: 0 },
         high: Bound { initial: i128::MAX, read: 0, balance: 0 },
@@ -73,9 +74,9 @@ impl Interval {
         }
     }
 
-    /// Narrows this interval to its overlap with another. If they have none, fails with the end of
-    /// this interval that the other one lies beyond. That bound names the earlier read of the
-    /// contradiction.
+    /// Narrows this interval to its overlap with the interval of a new read. If they have none,
+    /// fails with the bound that the new read violates, which names the earlier of the two reads.
+    /// For example, 10..=10 and a new 15..=20 fail with the upper bound 10.
     fn intersect(&mut self, other: Interval) -> Result<(), Bound> {
         if other.low.initial > self.high.initial {
             return Err(self.high);
@@ -97,6 +98,7 @@ pub(super) fn unreachable_balance(history: &History) -> Option<Evidence> {
     let mut completed = vec![Flow::default(); accounts];
     // For each read in flight: `completed` at the time of its invocation.
     let mut before_read: HashMap<u32, Vec<Flow>, foldhash::fast::FixedState> = HashMap::default();
+    // By account: the initial balances that fit all reads so far.
     let mut intervals = vec![Interval::UNBOUNDED; accounts];
 
     for (_, event, position) in events(history) {
@@ -114,11 +116,13 @@ pub(super) fn unreachable_balance(history: &History) -> Option<Evidence> {
             before_read.insert(position, completed.clone());
             continue;
         };
-        // An account that the read leaves out is empty.
+        // An account that the read leaves out has the balance 0.
         let mut balances = vec![0; accounts];
         for &(account, balance) in read {
             balances[account.0 as usize] = i128::from(balance);
         }
+        // This is the read's completion. `certain` has the transfers that completed before the read
+        // began, and `invoked` now has all transfers that the read may include.
         for (account, &balance) in balances.iter().enumerate() {
             let fitting = Interval::of_read(position, balance, certain[account], invoked[account]);
             if let Err(earlier) = intervals[account].intersect(fitting) {

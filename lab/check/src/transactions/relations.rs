@@ -1,16 +1,20 @@
 //! The dependencies among the few transactions of a violation, in the terms of Adya, Liskov and
 //! O'Neil (2000). `telling_cycle` drives this module, and picks a cycle of them as the explanation.
 //!
-//! The replies say who read from whom, and for lists whose append is older. An *anti-dependency*
-//! leads from a reader to a write that it missed, which is one that is newer than what it read.
-//! That depends on the *version order*, the order of the writes of a key, which registers do not
-//! reveal. So the version order is built up from the most to the least certain:
+//! A *step* is one reason why a transaction precedes another. The second may have read the first's
+//! write (`Why::ReadsFrom`), or written a newer version (`Why::WriteOrder`). In an
+//! *anti-dependency* (`Why::Overwrites`), the first read a key and missed the second's write, which
+//! is newer than the one that it read.
+//!
+//! The replies say who read from whom. The other two kinds depend on the *version order*, the order
+//! of the writes of a key. A read of a list shows that order, but a register holds only its last
+//! value. So the version order is built up in stages, from the most to the least certain:
 //!
 //! 1. A write is newer than the writes that its transaction saw.
 //! 2. If the caller wishes, versions are in the order in which they were written.
 //! 3. One pair of writes at a time is *inferred* from the rules of a level, the weakest first.
 //!
-//! For example, T1 and T2 both read x=0 from T0 and write x. By step 1 both writes are newer than
+//! For example, T1 and T2 both read x=0 from T0 and write x. By stage 1 both writes are newer than
 //! T0's, so each missed the other's: two anti-dependencies, which form a lost update.
 //!
 //! All pairs of transactions are compared, several times, so this suits only a few transactions.
@@ -28,14 +32,17 @@ pub(super) struct Relations<'a> {
     level: Level,
     /// The number of transactions.
     pub(super) count: u32,
-    /// For each ordered pair of transactions, the *steps* between them: the reasons why the first
-    /// precedes the second, at most one of each kind.
+    /// For each ordered pair of transactions, the steps from the first to the second, at most one
+    /// of each kind. The index of a pair is `before * count + after`.
     steps: Vec<Vec<Step>>,
-    /// Every anti-dependency. Unlike `steps`, this has one for each key.
+    /// Every anti-dependency. Unlike `steps`, this has one for each key, because a lost update is
+    /// recognized by two anti-dependencies on the same key.
     pub(super) anti_dependencies: Vec<Step>,
-    /// The transitive order of transactions from which the version order of every key is taken.
+    /// The transitive order of transactions from which the version order of every key is taken: of
+    /// two writers of a key, the one that is earlier here wrote the older version.
     is_older: Matrix,
-    /// Each read of a register, with its reader.
+    /// Each read of a register, after its reader. The read's `from` is the writer that it saw, or
+    /// `INITIAL` for the initial value.
     register_reads: Vec<(u32, Read)>,
     /// Whether a pair of writes has been ordered by [`Relations::infer_version_order`].
     has_inferred: bool,
@@ -100,7 +107,8 @@ impl<'a> Relations<'a> {
         if step.before == step.after {
             return;
         }
-        // A reader may commit after the write that it missed, so that orders no versions.
+        // Every step orders the commits of its transactions, and so their versions, except for an
+        // anti-dependency: a reader may commit after the write that it missed.
         if step.why != Why::Overwrites {
             self.is_older.link(step.before, step.after);
         } else if !self.anti_dependencies.contains(&step) {
@@ -134,7 +142,8 @@ impl<'a> Relations<'a> {
     /// can skip the transactions in between.
     fn add_list(&mut self, list: &AppendOrder) {
         let step = |before, after, why| Step::new(before, after, why, Some(Key(list.key)));
-        // Appends that nobody read follow the others, in no known order among themselves.
+        // `list.order` has the writer of each element in the longest read. Appends that nobody read
+        // follow those, in no known order among themselves, so no `WriteOrder` step starts at one.
         let mut writers = list.order.clone();
         writers.extend(self.writers(list.key).into_iter().filter(|one| !list.order.contains(one)));
         for (at, &before) in list.order.iter().enumerate() {
@@ -142,6 +151,7 @@ impl<'a> Relations<'a> {
                 self.add(step(before, after, Why::WriteOrder));
             }
         }
+        // Each read returned the first `length` elements, and missed all other appends.
         for &ListRead { reader, length } in &list.reads {
             let (seen, missed) = writers.split_at(length as usize);
             for &writer in seen {
@@ -190,9 +200,9 @@ impl<'a> Relations<'a> {
             Level::SnapshotIsolation if self.facts.snapshots == Snapshots::FollowSession => {
                 (self.session_pairs(), Why::Session)
             }
-            // This level orders transactions only by their replies, so one that timed out precedes
-            // nothing. `order_as_written` only picks a plausible version order, and may use an
-            // earlier time for such a transaction.
+            // A transaction ends with its reply here, so one that timed out precedes nothing. In
+            // `order_as_written` it may end earlier, because that only picks a plausible version
+            // order, while these steps must be required by the level.
             Level::Linearizable => (self.real_time_pairs(completed), Why::RealTime),
             _ => return,
         };
@@ -286,9 +296,10 @@ impl<'a> Relations<'a> {
     fn required_version_pairs(&self, rules: Level) -> Vec<(u32, u32)> {
         let happens_before = self.happens_before(rules);
         let mut pairs = Vec::new();
-        // A write that was visible to a read is older than the write that the read returned.
-        // Nothing can be older than the initial value, so its reads give no pair. The reader's own
-        // write is left out, because it comes after the read.
+        // A read returns the newest write that is visible to it. So if the writer's commit precedes
+        // the reader's start, its write is older than the write that the read returned. Nothing can
+        // be older than the initial value, so its reads give no pair. The reader's own write is
+        // left out, because it comes after the read.
         for &(reader, read) in self.register_reads.iter().filter(|(_, read)| read.from != INITIAL) {
             for writer in self.writers(read.key) {
                 if writer != reader && happens_before.has(commit(writer), start(reader)) {
@@ -320,6 +331,8 @@ impl<'a> Relations<'a> {
                 order.link(commit(transaction), start(transaction));
             }
         }
+        // Each known step orders a node of one transaction before a node of the other. Which nodes
+        // these are, and whether the step counts at all, depends on the level.
         for &Step { before, after, why, .. } in self.steps.iter().flatten() {
             match (rules, why) {
                 // Under read atomic only a direct read makes a writer visible. So this uses `set`,
@@ -334,6 +347,8 @@ impl<'a> Relations<'a> {
                 (Level::ReadAtomic | Level::Causal, _) => {}
                 // The reader took its snapshot before the write that it missed was committed.
                 (_, Why::Overwrites) => order.link(start(before), commit(after)),
+                // Under snapshot isolation and serializability, every other step means that the
+                // first transaction committed before the second took its snapshot.
                 _ => order.link(commit(before), start(after)),
             }
         }

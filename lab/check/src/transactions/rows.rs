@@ -14,8 +14,11 @@ pub(super) struct Rows<T> {
 
 impl<T: Copy> Rows<T> {
     /// Builds `rows` rows from pairs of row number and item, by a counting sort. The pairs may come
-    /// in any order, and the items of a row keep the order in which they came.
+    /// in any order, and the items of a row keep the order in which they came. `pairs` must be
+    /// `Clone`, because one pass counts the items of each row, and another stores them.
     pub(super) fn new(rows: usize, pairs: impl Iterator<Item = (u32, T)> + Clone) -> Rows<T> {
+        // The length of each row is counted one slot to the right. The running sums are then the
+        // starts: the lengths 2, 0, 1 give `[0, 2, 0, 1]`, and then `[0, 2, 2, 3]`.
         let mut starts = vec![0u32; rows + 1];
         for (row, _) in pairs.clone() {
             starts[row as usize + 1] += 1;
@@ -24,7 +27,8 @@ impl<T: Copy> Rows<T> {
             starts[row] += starts[row - 1];
         }
 
-        // `T` has no default, so any item fills the vector until each slot is overwritten.
+        // `T` has no default, so the first item fills the vector until each slot is overwritten.
+        // Without a first item, all rows are empty.
         let Some((_, filler)) = pairs.clone().next() else {
             return Rows { starts, items: Vec::new() };
         };

@@ -9,8 +9,8 @@
 //! - under snapshot isolation, it would start while another writer of the key has not committed.
 //!
 //! For example, W1 writes x=1, W2 writes x=2, and R reads x=1 after both completed. W2 waits for R,
-//! so the order is W1 R W2. If all nodes are blocked, the earliest is placed anyway. A bad guess
-//! costs time, but never changes a verdict.
+//! so the order is W1 R W2. If all nodes are blocked, the earliest is placed anyway, and `search`
+//! repairs the reads that this makes wrong. A bad guess costs time, but never changes a verdict.
 //!
 //! Each node passes through a heap once, and once more whenever the key that blocks it changes.
 
@@ -29,7 +29,7 @@ type Queue = BinaryHeap<Reverse<(Time, u32)>>;
 /// The state of a key in the simulated store.
 #[derive(Clone)]
 struct KeyState {
-    /// The last writer, or [`INITIAL`].
+    /// The last writer, or [`INITIAL`] while the key has its initial value.
     writer: u32,
     /// How many readers of the current value are not placed yet.
     pending_readers: u32,
@@ -57,11 +57,13 @@ struct Scheduler<'a> {
     /// The sorted reads of each register.
     reads: &'a Rows<RegisterRead>,
     keys: Vec<KeyState>,
-    /// Reads of lists block nothing, because the graph orders them already.
+    /// For each key, whether it is a list. Reads of lists block nothing, because the graph orders
+    /// them already.
     is_list: Vec<bool>,
     /// The nodes whose predecessors are all placed, and that do not wait at a key.
     ready: Queue,
-    /// Every node that was ever blocked. It is used when nothing is ready.
+    /// Every node that was ever blocked. When nothing is ready, this gives the earliest blocked
+    /// node without a look at the queue of every key.
     ever_blocked: Queue,
 }
 
@@ -75,6 +77,7 @@ pub(super) fn schedule(
     predecessors: &Rows<u32>,
 ) -> Vec<u32> {
     let mut scheduler = Scheduler::new(history, facts, graph, reads);
+    // Kahn's algorithm: a node becomes ready when its last predecessor has been placed.
     let mut unplaced_predecessors: Vec<u32> =
         (0..graph.nodes).map(|node| predecessors.row(node).len() as u32).collect();
     let sources = (0..graph.nodes).filter(|&node| unplaced_predecessors[node as usize] == 0);
@@ -148,10 +151,12 @@ impl<'a> Scheduler<'a> {
         }
     }
 
-    /// The earliest node that is not blocked, or else the earliest that is. The queues may still
-    /// hold nodes that have been placed since, which are skipped. A node can be in a queue more
-    /// than once: it enters `ever_blocked` each time that it is blocked, and stays in the queue of
-    /// its key when it is placed although blocked.
+    /// The earliest node that is not blocked, or else the earliest that is. `None` means that all
+    /// nodes are placed, except for those on or behind a cycle.
+    ///
+    /// Both queues can hold nodes that are placed already, which are skipped. `ever_blocked` keeps
+    /// a node that was woken and then placed. And a node that was placed although it was blocked
+    /// stays in the queue of its key, from which `wake` returns it to `ready`.
     fn next_node(&mut self, places: &[u32]) -> Option<u32> {
         while let Some(entry) = self.ready.pop() {
             let Reverse((_, node)) = entry;
@@ -174,6 +179,7 @@ impl<'a> Scheduler<'a> {
     fn blocking_key(&self, node: u32) -> Option<u32> {
         let (transaction, phase) = self.phase(node)?;
         let reads = self.facts.reads.row(transaction);
+        // A node that reads waits until each register holds the write that it really read.
         if phase != Phase::Commit {
             for read in reads {
                 let key = read.key as usize;
@@ -235,7 +241,8 @@ impl<'a> Scheduler<'a> {
             }
             // This read was counted when the value became current, and is executed only once.
             state.pending_readers -= 1;
-            // Do not wait for zero: the last reader may be a blocked writer itself.
+            // Blocked writers are woken already when one reader is left. That reader may be one of
+            // those writers, and the count would then never reach 0.
             if state.pending_readers <= 1 {
                 self.wake(read.key);
             }

@@ -30,7 +30,8 @@ use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
 use crate::history::History;
 use crate::verdict::{Level, Limit};
 
-/// The result of judging a level. Transactions are named by their numbers in the [`Facts`].
+/// The result of judging a level. Transactions are named by their numbers in the [`Facts`], which
+/// say whose write each read saw.
 pub(super) enum SearchOutcome {
     /// An order that satisfies the level. It is empty if the level has no single order.
     Order(Vec<u32>),
@@ -51,10 +52,12 @@ enum Reason {
     Forced(Conflict),
 }
 
-/// Everything that the refutation of an edge rests on.
+/// Why an edge is impossible: the fault that it should repair, and the cycles that it leads to.
 struct Conflict {
+    /// The transactions of those faults and cycles. They become the proof if no order exists.
     transactions: Vec<u32>,
-    /// The indexes of edges that the search added.
+    /// The edges on those cycles that the search added, as indexes into `Search::reasons`. Only
+    /// these edges can be undone.
     added_edges: Vec<u32>,
 }
 
@@ -80,7 +83,7 @@ struct Search<'a, 'b> {
     /// How many faults were repaired. The number of edges does not show a repair, because a
     /// backjump may remove as many as it adds.
     repairs: usize,
-    /// The step count at which the budget is checked next.
+    /// The value of `order.steps`, the work done so far, at which the budget is checked next.
     next_budget_check: u64,
 }
 
@@ -101,6 +104,7 @@ pub(super) fn search(
     };
     let order = match Order::new(graph.nodes, &graph.edges, first_guess) {
         Ok(order) => order,
+        // The certain edges alone have a cycle, so no choice can help.
         Err(cyclic) => return SearchOutcome::Contradiction(transactions_on_cycle(&graph, &cyclic)),
     };
     let mut search = Search {
@@ -129,7 +133,8 @@ pub(super) fn search(
     }
 }
 
-/// The transactions on a short cycle among the nodes `cyclic`.
+/// The transactions on a short cycle among the nodes `cyclic`, which lie on or between cycles.
+/// Helper nodes, which only bundle edges, belong to no transaction and are left out.
 fn transactions_on_cycle(graph: &PrecedenceGraph, cyclic: &[u32]) -> Vec<u32> {
     let is_transaction = |node: u32| graph.transaction(node).is_some();
     let cycle = short_cycle::shortest(graph.nodes, &graph.edges, cyclic, is_transaction);
@@ -170,14 +175,15 @@ impl Search<'_, '_> {
         while let Some(key) = pending.pop() {
             let repairs_before = self.repairs;
             self.repair_key(key, &mut writer_index)?;
-            // The pass sorted the writers before its repairs, so it may have overlooked a fault.
-            // And a repair that backjumped has added another fault's edge, and left its own fault.
+            // A key is free of faults only after a pass without repairs, for two reasons. The pass
+            // sorts the writers once, and each repair can make that order outdated. And a repair
+            // that backjumps only changes an earlier choice, so its own fault may remain.
             if self.repairs != repairs_before {
                 pending.push(key);
             }
             // A transaction that moved may now cause a fault at any key that it accesses.
             for node in std::mem::take(&mut self.order.moved) {
-                // A helper node, which only bundles edges, accesses no key.
+                // A helper node accesses no key.
                 let Some(transaction) = self.graph.transaction(node) else { continue };
                 for read in self.facts.reads.row(transaction) {
                     pending.push(read.key);
@@ -214,16 +220,17 @@ impl Search<'_, '_> {
         for (index, &writer) in (0u32..).zip(&writers) {
             writer_index[writer as usize] = index;
         }
-        // A list has no reads here. They show the order of its appends, so the graph has their
-        // edges already.
+        // For a list this loop does nothing. Its reads show the order of its appends, so the graph
+        // has their edges already.
         for at in 0..self.reads.row(key).len() {
             let RegisterRead { from, reader } = self.reads.row(key)[at];
             // The graph has put readers of the initial value before all writers already.
             if from == INITIAL {
                 continue;
             }
-            // If any writer lies between the write and the read, the next one does. The reader's
-            // own write does not count, because it follows the read.
+            // The reader saw the write of `from`. If any writer lies between those two, then so
+            // does the writer that comes right after `from`, so only that one is tested. The
+            // reader's own write does not count, because it follows the read.
             let later_writers = &writers[writer_index[from as usize] as usize + 1..];
             if let Some(&next) = later_writers.iter().find(|&&writer| writer != reader) {
                 self.clear_read(from, next, reader)?;
@@ -294,8 +301,9 @@ impl Search<'_, '_> {
         }
     }
 
-    /// Adds an edge whose alternative `conflict` has refuted. While that fails too, undoes a choice
-    /// and continues with the alternative of that choice.
+    /// Adds the second edge of a fault, after `conflict` has ruled out the first. If this edge
+    /// closes a cycle too, an earlier choice was wrong. That choice is undone, and its alternative
+    /// is forced instead, which may again fail.
     fn force(&mut self, mut edge: Edge, mut conflict: Conflict) -> Result<(), Stop> {
         loop {
             self.check_budget()?;
@@ -321,6 +329,8 @@ impl Search<'_, '_> {
     /// it, and returns its alternative. The rest of the conflict is the reason for that
     /// alternative.
     fn backjump(&mut self, conflict: &mut Conflict) -> Result<Edge, Stop> {
+        // The causes of a forced edge are older than that edge. So if the edges are examined newest
+        // first, the first choice that appears is the latest one that the conflict depends on.
         let mut newest_first: BinaryHeap<u32> = std::mem::take(&mut conflict.added_edges).into();
         let mut previous = None;
         while let Some(edge) = newest_first.pop() {
@@ -348,6 +358,7 @@ impl Search<'_, '_> {
                 }
             }
         }
+        // The conflict depends on no choice, so every order has it.
         sort_and_dedup(&mut conflict.transactions);
         Err(Stop::Contradiction(std::mem::take(&mut conflict.transactions)))
     }

@@ -21,7 +21,8 @@ const STARTS_MAX: usize = 1000;
 const LOOKS_MAX: usize = 10_000_000;
 
 /// The shortest cycle that was found among the nodes `candidates`, in the order of its edges and
-/// with its helpers. It is empty if none was found.
+/// with its helpers. `nodes` is the number of nodes in the whole graph. A candidate may lie between
+/// two cycles and on none. The result is empty if that is true of every start that was tried.
 pub(super) fn shortest(
     nodes: u32,
     edges: &[(u32, u32)],
@@ -37,9 +38,9 @@ pub(super) fn shortest(
         if let Some(shorter) = search.cycle_through(start, length_to_beat, &is_transaction) {
             best = Some(shorter);
         }
-        // The limit on work applies only once there is a cycle to show.
+        // `LOOKS_MAX` applies only once there is a cycle, because any cycle is better than none.
         let Some(cycle) = &best else { continue };
-        // No transaction precedes itself, so no cycle is shorter than this.
+        // No transaction precedes itself, so no cycle has a length below 2.
         let is_minimal = cycle.length <= 2;
         if is_minimal || search.looks > LOOKS_MAX {
             break;
@@ -67,6 +68,7 @@ struct Search {
 }
 
 impl Search {
+    /// Prepares searches that follow only the edges between two candidates.
     fn among(nodes: u32, edges: &[(u32, u32)], candidates: &[u32]) -> Search {
         let nodes = nodes as usize;
         let mut is_candidate = vec![false; nodes];
@@ -101,9 +103,12 @@ impl Search {
                 continue;
             }
             for &later in self.successors.row(node) {
+                // The start was counted already, so closing the cycle adds no length.
                 if later == start {
                     return Some(Cycle { length, nodes: self.path(start, node) });
                 }
+                // Paths leave the queue shortest first, and a node adds the same length to each
+                // path. So the first path that reaches a node is a shortest one.
                 if self.visited_in[later as usize] == self.number {
                     continue;
                 }

@@ -1,7 +1,8 @@
 //! The isolation levels of a history whose transactions have one access each.
 //!
 //! Importers store such transactions as plain reads and writes of registers, because more checkers
-//! and faster ones apply to those. This module adds the levels that only transactions have.
+//! and faster ones apply to those. This module adds the levels that only transactions have:
+//! serializability, snapshot isolation, repeatable read, read atomic and read committed.
 //!
 //! These levels ignore real time and the order within each process, so each read can be placed
 //! right after the write that it saw, and no cycle can form. Only a read of a value that no
@@ -25,16 +26,17 @@ pub(crate) fn judge(
     budget: &Budget<'_>,
 ) -> (Vec<Finding>, GuaranteeFinding) {
     if let Some((verdict, algorithm)) = known_verdict(history, report) {
-        // The history need not be converted for read uncommitted, which looks at no access in these
-        // cases: it is implied too, or unknown for lack of a successful operation.
         let findings = same_for_all_levels(&verdict, algorithm);
+        // Unlike below, the history is not converted to transactions. Read uncommitted looks at no
+        // access here: sequential consistency implies it, or it is unknown as nothing succeeded.
         return (findings, uncommitted::judge(history, report, budget));
     }
 
     let transactions = as_transactions(history);
     let begin = budget.watcher.now();
     let verdict = match Judge::new(&transactions, budget).level(Level::ReadCommitted) {
-        // An order that satisfies read committed is no witness for the stronger levels.
+        // The verdict is copied to the stronger levels. An order that satisfies read committed need
+        // not satisfy those, so the verdict is given without an order as its witness.
         Verdict::Holds(_) => Verdict::holds(),
         other => other,
     };
@@ -52,17 +54,19 @@ pub(crate) fn judge(
 
 /// The verdict on all levels and the name of its algorithm, if no check is needed.
 fn known_verdict(history: &History, report: &Report) -> Option<(Verdict, &'static str)> {
-    // One order that explains all reads is a serial order of these transactions.
+    // Sequential consistency gives one order that explains all reads. That is a serial order of the
+    // transactions, and so satisfies every isolation level.
     if report.decided(Level::Sequential) == Some(true) {
         return Some((Verdict::holds(), "implied by sequential"));
     }
-    // If no operation succeeded, nothing was tested, and the verdict is unknown.
+    // If no operation succeeded, nothing was tested, and the verdict is unknown. Otherwise
+    // `without_success` returns `None`, and the check is needed.
     let unknown = without_success(history)?;
     Some((unknown, "none"))
 }
 
-/// A finding with this verdict for each level that only transactions have. The others are in
-/// `Level::ALL`, and the history was judged by them as registers.
+/// A finding with this verdict for each level that only transactions have. `Level::ALL` has the
+/// levels of single operations. Those are left out, because the report on the registers has them.
 fn same_for_all_levels(verdict: &Verdict, algorithm: &str) -> Vec<Finding> {
     let levels = Level::TRANSACTIONS.into_iter().filter(|level| !Level::ALL.contains(level));
     let finding = |level| Finding {

@@ -54,6 +54,7 @@ enum Versions {
 /// Which cycles a search accepts, among those that the level forbids.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Names {
+    /// Only cycles whose name claims no more than the piece violates.
     Deserved,
     Any,
 }
@@ -63,11 +64,12 @@ struct Cycle {
     steps: Vec<Step>,
     /// Whether the cycle does not deserve its name, so that the sentence must say that it assumes
     /// the versions in the order in which they were written.
-    needs_time: bool,
+    assumes_written_order: bool,
 }
 
 /// The sentence for the cycle with which a piece violates a level, and the cycle's edges between
-/// positions in the `whole` history. `facts` are those of the piece.
+/// positions in the `whole` history. `facts` say whose write each read of the piece saw. Returns
+/// `None` if the piece is too large, or if no cycle can be found and described.
 pub(super) fn describe(
     piece: &Piece,
     whole: &History,
@@ -93,6 +95,8 @@ pub(super) fn describe(
     // does without it.
     let cycle = finder.find(Versions::AsWritten).or_else(|| finder.find(Versions::AsRequired))?;
 
+    // The steps name transactions by their numbers in `facts`, and keys by their numbers in the
+    // piece. The report needs the positions and keys of the whole history.
     let mut steps = cycle.steps;
     let in_whole = |transaction: u32| piece.origin[facts.position[transaction as usize] as usize];
     for step in &mut steps {
@@ -101,7 +105,7 @@ pub(super) fn describe(
         step.key = step.key.map(|key| piece.keys[key.0 as usize]);
     }
     let mut note = String::new();
-    if cycle.needs_time {
+    if cycle.assumes_written_order {
         note.push_str(words::AS_WRITTEN);
     }
     // If a value was written twice, the cycle assumes one of its writers. Without a note, the other
@@ -116,7 +120,8 @@ pub(super) fn describe(
 }
 
 /// The time by which the transaction at a position had certainly taken effect: its reply, or if it
-/// got none, the first reply to a read of one of its writes.
+/// got none, the first reply to a later transaction that read one of its writes. Without such a
+/// reader the result is `NEVER`, which is the completion time of a transaction without a reply.
 fn committed_by(history: &History, position: u32) -> Time {
     let operation = &history.operations[position as usize];
     let mut time = operation.completed;
@@ -181,19 +186,21 @@ impl Finder<'_> {
         if versions == Versions::AsWritten {
             relations.order_as_written(self.committed);
         }
-        // `fallback` says which cycles are accepted if none deserves its name. The first round
-        // searches before any inference, and each further round after one more.
+        // Which cycles are accepted if none deserves its name.
         let mut fallback = Names::Any;
+        // The first round searches before any inference, and each further round after one more.
         for _ in 0..=INFERENCES_MAX {
             relations.add_version_dependencies();
             if let Some(cycle) = self.best(&relations, fallback) {
                 return Some(cycle);
             }
-            // The rules of serializability can order writes in a way that snapshot isolation does
-            // not require. A cycle may then owe an undeserved name to that inference, while its
-            // sentence would blame the order of writing. So from here on only deserved names are
-            // accepted.
-            if relations.infer_version_order()? == Level::Serializable {
+            // If nothing more can be inferred, another round would find nothing new.
+            let rules_used = relations.infer_version_order()?;
+            // A cycle with an undeserved name is reported as due to the order of writing. That may
+            // be false once the rules of serializability have ordered two writes: snapshot
+            // isolation does not require that order, so the name may be due to the inference. So
+            // from here on only deserved names are accepted.
+            if rules_used == Level::Serializable {
                 fallback = Names::Deserved;
             }
         }
@@ -203,13 +210,13 @@ impl Finder<'_> {
     /// A cycle that deserves its name, or else any cycle, if `fallback` allows that.
     fn best(&mut self, relations: &Relations<'_>, fallback: Names) -> Option<Cycle> {
         if let Some(steps) = self.simplest(relations, Names::Deserved) {
-            return Some(Cycle { steps, needs_time: false });
+            return Some(Cycle { steps, assumes_written_order: false });
         }
         if fallback == Names::Deserved {
             return None;
         }
         let steps = self.simplest(relations, Names::Any)?;
-        Some(Cycle { steps, needs_time: true })
+        Some(Cycle { steps, assumes_written_order: true })
     }
 
     /// A lost update, or else the easiest of the shortest cycles that the level forbids.
@@ -235,9 +242,10 @@ impl Finder<'_> {
     }
 
     /// Two transactions that each missed the other's write of one key. The search through paths
-    /// would not find this reliably, for two reasons. It keeps only one key for each pair of
-    /// transactions. And under snapshot isolation it allows two anti-dependencies in a row,
-    /// although that level forbids two concurrent writers of one key.
+    /// would not find this reliably, for two reasons:
+    /// - It sees only one anti-dependency for each pair of transactions, perhaps on another key.
+    /// - `forbids` lets snapshot isolation have two anti-dependencies in a row. A lost update has
+    ///   that shape, but violates the level because its two writers of one key are concurrent.
     fn lost_update(&self, relations: &Relations<'_>, names: Names) -> Option<Vec<Step>> {
         // These levels allow two transactions to write one key without seeing each other.
         let is_allowed =
@@ -265,12 +273,16 @@ impl Finder<'_> {
         search.steps_left -= 1;
         let relations = search.relations;
         let is_last_step = search.path.len() + 1 == search.length;
-        // Each cycle is found once, from its lowest transaction. The path returns to `start`
-        // exactly at its last step, since other lengths have their own searches. It visits no
-        // transaction twice, because it would then contain a shorter cycle.
+        // Transactions below `start` are skipped, so each cycle is found once, from its lowest one.
         for next in start..relations.count {
+            // The path returns to `start` exactly at its last step, since other lengths have their
+            // own searches.
             let closes_cycle = next == start;
-            if closes_cycle != is_last_step || search.path.iter().any(|step| step.after == next) {
+            if closes_cycle != is_last_step {
+                continue;
+            }
+            // A path that visits a transaction twice would contain a shorter cycle.
+            if search.path.iter().any(|step| step.after == next) {
                 continue;
             }
             for &step in relations.between(at, next) {
@@ -317,7 +329,8 @@ impl Finder<'_> {
             // The other names are about real time or sessions, and claim nothing about isolation.
             _ => return true,
         };
-        // The piece violates `self.level`, and with it every stronger level.
+        // The piece violates `self.level`, and with it every stronger level. So a check is needed
+        // only if the claimed level does not imply `self.level`.
         claimed.implies(self.level) || *is_violated.get_or_init(|| violates(self.history, claimed))
     }
 }
@@ -325,9 +338,10 @@ impl Finder<'_> {
 /// Whether a level forbids a cycle. Its steps of sessions or real time are ones that the level
 /// requires, because the relations contain no others.
 fn forbids(level: Level, cycle: &[Step]) -> bool {
+    // The index wraps around, because the last step of a cycle is followed by the first.
     let is_anti_dependency = |at: usize| cycle[at % cycle.len()].why == Why::Overwrites;
     match (level, count_steps(cycle, Why::Overwrites)) {
-        // Adya's G0 and G1c.
+        // Every level here forbids a cycle without an anti-dependency (Adya's G0 and G1c).
         (_, 0) => true,
         // Snapshot isolation allows a cycle with two anti-dependencies in a row (Cerone and Gotsman
         // 2016).
@@ -347,7 +361,8 @@ fn forbids(level: Level, cycle: &[Step]) -> bool {
 }
 
 /// How hard a cycle is to verify for a person: its numbers of steps of each kind, the hardest kind
-/// first. A plain read is the easiest step, and does not count.
+/// first. Arrays compare element by element, so one harder step outweighs any number of easier
+/// ones. A plain read is the easiest step, and does not count.
 fn difficulty(cycle: &[Step]) -> [usize; 4] {
     [
         cycle.iter().filter(|step| step.inferred).count(),
