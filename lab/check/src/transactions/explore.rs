@@ -14,7 +14,8 @@ use super::extract::facts_of;
 use super::facts::{AmbiguousRead, ChosenWriters, Facts, Snapshots};
 use super::piece::with_sources;
 use super::search::SearchOutcome;
-use super::{timely, weak};
+use super::timely::{self, PieceCheck};
+use super::weak;
 use crate::budget::Budget;
 use crate::history::History;
 use crate::verdict::{Exhausted, Level, Limit};
@@ -54,6 +55,21 @@ pub(super) fn violates(history: &History, level: Level) -> bool {
 /// Like [`violates`]. `snapshots` says whether a snapshot must contain the earlier transactions of
 /// its process.
 pub(super) fn violates_with(history: &History, level: Level, snapshots: Snapshots) -> bool {
+    is_violated(history, level, snapshots, Some(violates_without_time))
+}
+
+/// Like [`violates`], but the search never assumes real time. `timely` judges its pieces with this.
+/// A piece can be as large as its history, so assuming real time again could recurse without end.
+fn violates_without_time(history: &History, level: Level) -> bool {
+    is_violated(history, level, Snapshots::AnyAge, None)
+}
+
+fn is_violated(
+    history: &History,
+    level: Level,
+    snapshots: Snapshots,
+    piece_check: Option<PieceCheck>,
+) -> bool {
     let facts = match facts_of(history, &ChosenWriters::default()) {
         Ok(facts) => Facts { snapshots, ..facts },
         // No write explains some read, which violates every level.
@@ -66,7 +82,8 @@ pub(super) fn violates_with(history: &History, level: Level, snapshots: Snapshot
         return true;
     }
     let budget = Budget { steps_max: PIECE_STEPS_MAX, ..Budget::default() };
-    matches!(explore(history, &facts, level, &budget), Outcome::Violated(_))
+    let outcome = Explorer::new(history, level, &budget, piece_check).judge(&facts);
+    matches!(outcome, Outcome::Violated(_))
 }
 
 /// Judges a level. A *chosen* writer is one that the backtracking has fixed for an ambiguous read.
@@ -78,12 +95,7 @@ pub(super) fn explore(
     level: Level,
     budget: &Budget<'_>,
 ) -> Outcome {
-    // The added 1 avoids a division by zero for an empty history.
-    let affordable = EXPLAINED_OPERATIONS_MAX / (history.operations.len() + 1);
-    // Even the longest history may try both writers of one read.
-    let attempts_left = affordable.clamp(2, EXPLANATIONS_MAX);
-    let chosen = ChosenWriters::default();
-    Explorer { history, level, budget, chosen, attempts_left }.judge(facts)
+    Explorer::new(history, level, budget, Some(violates_without_time)).judge(facts)
 }
 
 struct Explorer<'a, 'b> {
@@ -93,9 +105,25 @@ struct Explorer<'a, 'b> {
     /// The writers that the current branch of the backtracking has fixed.
     chosen: ChosenWriters,
     attempts_left: usize,
+    /// How `timely` judges a piece. Without it, real time is used only if the level requires it.
+    piece_check: Option<PieceCheck>,
 }
 
-impl Explorer<'_, '_> {
+impl<'a, 'b> Explorer<'a, 'b> {
+    fn new(
+        history: &'a History,
+        level: Level,
+        budget: &'a Budget<'b>,
+        piece_check: Option<PieceCheck>,
+    ) -> Explorer<'a, 'b> {
+        // The added 1 avoids a division by zero for an empty history.
+        let affordable = EXPLAINED_OPERATIONS_MAX / (history.operations.len() + 1);
+        // Even the longest history may try both writers of one read.
+        let attempts_left = affordable.clamp(2, EXPLANATIONS_MAX);
+        let chosen = ChosenWriters::default();
+        Explorer { history, level, budget, chosen, attempts_left, piece_check }
+    }
+
     /// Judges the level with the writers chosen so far, from which `facts` were derived.
     fn judge(&mut self, facts: &Facts) -> Outcome {
         let found = match self.level {
@@ -104,9 +132,9 @@ impl Explorer<'_, '_> {
                 weak::check(self.history, facts, self.level, self.budget)
             }
             // The other levels need a search for an order. To find one sooner, `timely` may assume
-            // that the order follows real time. It calls `violates` on the transactions of a
+            // that the order follows real time. It calls `piece_check` on the transactions of a
             // contradiction, to check that the contradiction does not depend on that assumption.
-            _ => timely::find(self.history, facts, self.level, self.budget, violates),
+            _ => timely::find(self.history, facts, self.level, self.budget, self.piece_check),
         };
         let proof = match found {
             SearchOutcome::Order(order) => {

@@ -41,15 +41,18 @@ const TRY_BUDGET_DIVISOR: u64 = 16;
 /// If they do not suffice, the caller turns to the general search for a linearization.
 const STRICT_BUDGET_DIVISOR: u64 = 4;
 
+/// Says whether a small history certainly violates a level. It must not assume real time itself.
+pub(super) type PieceCheck = fn(&History, Level) -> bool;
+
 /// Looks for an order that satisfies a level, with real time where that is required or helps.
-/// `violates` says whether a small history certainly violates the level. It is used to judge the
-/// few transactions of a contradiction by themselves.
+/// `piece_check` judges the transactions of a contradiction by themselves. Without it, real time is
+/// used only if the level requires it.
 pub(super) fn find(
     history: &History,
     facts: &Facts,
     level: Level,
     budget: &Budget<'_>,
-    violates: fn(&History, Level) -> bool,
+    piece_check: Option<PieceCheck>,
 ) -> SearchOutcome {
     // This level requires real time, so nobody is let off.
     if level == Level::Linearizable {
@@ -62,9 +65,9 @@ pub(super) fn find(
     let time_helps = facts.len() >= TRANSACTIONS_MIN
         && history.clock == Clock::Shared
         && !facts.reads_only_lists();
-    if !time_helps {
+    let Some(violates) = piece_check.filter(|_| time_helps) else {
         return search(history, facts, level, None, budget);
-    }
+    };
 
     let mut timely = without_stale_reads(history, facts);
     // Even the longest history gets a second try, after some transactions were let off.
