@@ -22,7 +22,7 @@ const LOOKS_MAX: usize = 10_000_000;
 
 /// The shortest cycle that was found among the nodes `candidates`, in the order of its edges and
 /// with its helpers. `nodes` is the number of nodes in the whole graph. A candidate may lie between
-/// two cycles and on none. The result is empty if that is true of every start that was tried.
+/// two cycles and on none, but it must have a successor among the candidates.
 pub(super) fn shortest(
     nodes: u32,
     edges: &[(u32, u32)],
@@ -46,6 +46,11 @@ pub(super) fn shortest(
             break;
         }
     }
+    // Every start that was tried may lie between cycles, but a violation still needs its evidence.
+    let best = best.or_else(|| {
+        let start = search.start_on_cycle(candidates, &is_transaction)?;
+        search.cycle_through(start, u32::MAX, &is_transaction)
+    });
     best.map(|cycle| cycle.nodes).unwrap_or_default()
 }
 
@@ -84,6 +89,18 @@ impl Search {
             parent: vec![0; nodes],
             looks: 0,
         }
+    }
+
+    /// A transaction's node that lies on a cycle. A walk that always takes the first edge has
+    /// entered a cycle after as many steps as there are candidates, and stays on that cycle.
+    fn start_on_cycle(
+        &self,
+        candidates: &[u32],
+        is_transaction: &impl Fn(u32) -> bool,
+    ) -> Option<u32> {
+        let next = |&node: &u32| self.successors.row(node).first().copied();
+        let walk = std::iter::successors(candidates.first().copied(), next);
+        walk.skip(candidates.len()).take(candidates.len()).find(|&node| is_transaction(node))
     }
 
     /// The shortest cycle through a transaction's node, if it is shorter than `length_to_beat`.
@@ -134,5 +151,23 @@ impl Search {
         }
         path.reverse();
         path
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cycle_is_found_if_all_starts_lie_between_cycles() {
+        // The path from 0 to `end` leads from one cycle to another.
+        let end = STARTS_MAX as u32;
+        let mut edges: Vec<(u32, u32)> = (0..end).map(|node| (node, node + 1)).collect();
+        edges.extend([(end, end + 1), (end + 1, end)]);
+        edges.extend([(end + 2, end + 3), (end + 3, end + 2), (end + 3, 0)]);
+        let candidates = crate::transactions::topological::cyclic_nodes(end + 4, &edges);
+        let mut cycle = shortest(end + 4, &edges, &candidates, |_| true);
+        cycle.sort_unstable();
+        assert_eq!(cycle, [end, end + 1]);
     }
 }
