@@ -37,8 +37,9 @@ pub(super) fn describe(history: &History, found: &Contradiction) -> String {
         Anomaly::FutureRead => case.future(),
         Anomaly::Unrepeatable => case.unrepeatable(),
         Anomaly::Duplicate => case.duplicate(),
+        Anomaly::DirtyWrite => case.dirty_write(&found.operations),
         // `Anomaly::TwoOrders` is the only other anomaly that needs no cycle.
-        _ => case.two_orders(),
+        _ => case.two_orders().or_else(|| case.misplaced_append()),
     };
     let story = story.unwrap_or_else(|| sentence::no_order(history, &found.operations));
     format!("{story}: {}", found.anomaly.name())
@@ -182,6 +183,57 @@ impl Case<'_> {
         let wrote = self.phrases.wrote(self.other, self.key, value);
         let value = words::value(self.phrases.history, value);
         Some(format!("{writer} {wrote} once, but {read} with {value} twice"))
+    }
+
+    /// "process 0 appended 1 to x and then appended 2 to x, but process 2 read x=[1 3], which puts
+    /// process 1's append of 3 to x between them".
+    fn dirty_write(&self, parties: &[u32]) -> Option<String> {
+        let read = self.reads.iter().max_by_key(|read| read.values.len())?;
+        // The reader may be either of the two writers, so every party is tried.
+        parties.iter().find_map(|&writer| {
+            let written = self.phrases.written(writer, self.key);
+            let at = read.values.iter().rposition(|value| written.contains(value))?;
+            let unread = *written.iter().skip_while(|&&value| value != read.values[at]).nth(1)?;
+            let between = *read.values.get(at + 1)?;
+            let is_its_writer =
+                |&&party: &&u32| self.phrases.written(party, self.key).contains(&between);
+            let other = *parties.iter().find(is_its_writer)?;
+            let story = self.appends_and_read(writer, [read.values[at], unread], read, at);
+            let append = self.phrases.write_by(other, self.key, between);
+            Some(format!("{story}, which puts {append} between them"))
+        })
+    }
+
+    /// "process 0 appended 1 to x and then appended 2 to x, but process 1 read x=[2 1], in which 1
+    /// does not come before 2".
+    fn misplaced_append(&self) -> Option<String> {
+        let read = self.reads.iter().max_by_key(|read| read.values.len())?;
+        let writer = self.other;
+        self.phrases.written(writer, self.key).windows(2).find_map(|pair| {
+            let at = read.values.iter().position(|&value| value == pair[1])?;
+            if read.values[..at].contains(&pair[0]) {
+                return None;
+            }
+            let story = self.appends_and_read(writer, [pair[0], pair[1]], read, at);
+            let first = words::value(self.phrases.history, pair[0]);
+            let second = words::value(self.phrases.history, pair[1]);
+            Some(format!("{story}, in which {first} does not come before {second}"))
+        })
+    }
+
+    /// "process 0 appended 1 to x and then appended 2 to x, but process 1 read x=[2 1]". A long
+    /// list is shortened to the part around the index `at`.
+    fn appends_and_read(
+        &self,
+        writer: u32,
+        elements: [Value; 2],
+        read: &KeyRead<'_>,
+        at: usize,
+    ) -> String {
+        let name = self.phrases.name(writer);
+        let [first, second] = elements.map(|value| self.phrases.wrote(writer, self.key, value));
+        let shown = self.phrases.read_around(read, at);
+        format!("{name} {first} and then {second}, but {} read {shown}", self.reader_name)
     }
 
     /// "process 1 read x=[1 2], but process 2 read x=[2 1]".

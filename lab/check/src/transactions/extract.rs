@@ -16,7 +16,7 @@
 //! If values are unique, the cost is linear in the size of the history. Transactions are named by
 //! their positions in the history until the last step, which numbers them for the facts.
 
-use hashbrown::HashSet;
+use hashbrown::{HashMap, HashSet};
 
 use super::anomaly::{Anomaly, Contradiction, FactsError};
 use super::facts::{
@@ -379,17 +379,41 @@ impl<'a> Extractor<'a> {
 
     /// The writer of each element in the longest read of a list. All other reads are its prefixes,
     /// so this checks their elements too.
+    ///
+    /// The order has all appends of each of its writers, except that the last writer may have more.
+    /// The checks of the levels rely on this: they treat only other writers' appends as unread.
     fn append_order(&self, key: u32) -> Result<Vec<u32>, FactsError> {
         let ListReads { longest, longest_reader, .. } = self.lists[key as usize];
         let mut order = Vec::with_capacity(longest.len());
         let mut elements: HashSet<Value, foldhash::fast::FixedState> = HashSet::default();
-        for &element in longest {
-            let writer = self.append_of(longest_reader, key, element)?.writer;
+        // For each writer whose final append has not been met, the index of its latest element.
+        let mut unfinished: HashMap<u32, usize, foldhash::fast::FixedState> = HashMap::default();
+        for (at, &element) in longest.iter().enumerate() {
+            let Write { writer, status, previous, .. } =
+                self.append_of(longest_reader, key, element)?;
             if !elements.insert(element) {
                 let operations = [longest_reader, writer];
                 return Err(Contradiction::new(Anomaly::Duplicate, &operations, key).into());
             }
+            // A transaction that appended 1 and 2 cannot have left `[2]` or `[2 1]`.
+            if previous.is_some_and(|previous| !elements.contains(&previous)) {
+                let operations = [longest_reader, writer];
+                return Err(Contradiction::new(Anomaly::TwoOrders, &operations, key).into());
+            }
+            if status == WriteStatus::Overwritten {
+                unfinished.insert(writer, at);
+            } else if previous.is_some() {
+                unfinished.remove(&writer);
+            }
             order.push(writer);
+        }
+        // An unread append comes after the whole list. If T appended 1 and 2, and the list is
+        // `[1 3]`, then the writer of 3 both follows and precedes T.
+        if let Some(&at) = unfinished.values().min()
+            && let Some(&next_writer) = order.get(at + 1)
+        {
+            let operations = [longest_reader, order[at], next_writer];
+            return Err(Contradiction::new(Anomaly::DirtyWrite, &operations, key).into());
         }
         Ok(order)
     }

@@ -257,4 +257,70 @@ mod tests {
         assert_eq!(judge.level(Level::Serializable).decided(), Some(true));
         assert_eq!(judge.level(Level::ReadAtomic).decided(), Some(true));
     }
+
+    /// A history of concurrent transactions, each given by its accesses and its other fields.
+    fn concurrent(transactions: &[String]) -> History {
+        let line = |(process, fields): (usize, &String)| {
+            format!(r#"{{"process":{process},"f":"txn","start":0,"value":{fields}}}"#) + "\n"
+        };
+        let text: String = transactions.iter().enumerate().map(line).collect();
+        read_all(text.as_bytes(), "concurrent", &Options::default()).expect("a history").remove(0)
+    }
+
+    /// The piece of this cycle is the whole history, and is long enough for `timely`.
+    #[test]
+    fn a_long_cycle_is_not_serializable() {
+        let link = |key: u32| format!(r#"[["r",{key},null],["w",{},1]],"end":9"#, (key + 1) % 40);
+        let history = concurrent(&(0..40).map(link).collect::<Vec<_>>());
+        let mut judge = Judge::new(&history, &Budget::default());
+        assert_eq!(judge.level(Level::Serializable).decided(), Some(false));
+        assert_eq!(judge.level(Level::SnapshotIsolation).decided(), Some(true));
+    }
+
+    /// Asserts that all levels hold if `expected` is `None`, and else that all give this reason.
+    fn assert_reason(transactions: &[String], expected: Option<&str>) {
+        let history = concurrent(transactions);
+        for level in Level::TRANSACTIONS {
+            match (Judge::new(&history, &Budget::default()).level(level), expected) {
+                (Verdict::Holds(_), None) => {}
+                (Verdict::Violated(found), Some(end)) if found.reason.ends_with(end) => {}
+                (verdict, _) => panic!("{transactions:?}, {level:?}: {verdict:?}"),
+            }
+        }
+    }
+
+    #[test]
+    fn a_list_shows_the_appends_of_a_transaction_together_and_in_order() {
+        let split = Some("puts process 1's append of 4 to x between them: dirty write (G0)");
+        let without_1 = Some("1 does not come before 2: incompatible order");
+        let without_2 = Some("2 does not come before 3: incompatible order");
+        let other = r#"[["append","x",4]],"end":9"#.to_string();
+        let cases = [
+            ("[1,2,3,4]", None),
+            ("[4,1,2,3]", None),
+            ("[4]", None),
+            ("[1,4]", split),
+            ("[1,2,4]", split),
+            ("[2,4]", without_1),
+            ("[2,1,3]", without_1),
+            ("[1,3]", without_2),
+            ("[3]", without_2),
+        ];
+        // Without an end, the outcome of the writer is unknown.
+        for end in [r#","end":9"#, ""] {
+            for (list, expected) in cases {
+                let writer =
+                    format!(r#"[["append","x",1],["append","x",2],["append","x",3]]{end}"#);
+                let reader = format!(r#"[["r","x",{list}]],"end":9"#);
+                assert_reason(&[writer, other.clone(), reader], expected);
+            }
+        }
+        // The writer reads the list itself, between its appends.
+        for (list, expected) in
+            [("[1]", None), ("[4,1]", None), ("[1,4]", split), ("[2]", without_1)]
+        {
+            let writer = format!(r#"[["append","x",1],["r","x",{list}],["append","x",2]],"end":9"#);
+            assert_reason(&[writer, other.clone()], expected);
+        }
+    }
 }

@@ -54,6 +54,8 @@ struct Writes {
     /// `None` and the value gives no edges, because a guess at the writer could close a false
     /// cycle.
     installed_by: Option<u32>,
+    /// Whether some read of a list returned the value.
+    is_listed: bool,
 }
 
 /// A value and the transaction that wrote it.
@@ -111,9 +113,10 @@ fn check(history: &History) -> Result<(), Evidence> {
             }
         }
     }
-    for (key, longest) in (0..).map(Key).zip(longest_reads) {
+    for (key, longest) in (0..).map(Key).zip(&longest_reads) {
         graph.add_list(key, longest.list, longest.reader)?;
     }
+    graph.add_unread_appends(&longest_reads);
     match graph.cycle() {
         Some(cycle) => Err(graph.dirty_write(&cycle)),
         None => Ok(()),
@@ -139,8 +142,11 @@ fn index_writes(history: &History) -> Map<(Key, Value), Writes> {
                 AccessKind::Append(value) => (value, true),
                 _ => continue,
             };
-            let writes =
-                index.entry((*key, value)).or_insert(Writes { count: 0, installed_by: None });
+            let writes = index.entry((*key, value)).or_insert(Writes {
+                count: 0,
+                installed_by: None,
+                is_listed: false,
+            });
             writes.count += 1;
             // A value that was written twice does not show which write a read saw. And only a
             // successful transaction is known to have committed: at this level, a read of its value
@@ -226,6 +232,7 @@ impl Graph<'_> {
             // Unlike a register, a list has no initial value, so every element needs an append. It
             // may occur as often as it was appended.
             let writes = self.writes_of(key, value, reader)?;
+            self.writes.insert((key, value), Writes { is_listed: true, ..writes });
             let count = occurrences.entry(value).or_default();
             *count += 1;
             if *count > writes.count {
@@ -245,6 +252,40 @@ impl Graph<'_> {
             previous = Some(later);
         }
         Ok(())
+    }
+
+    /// Puts an append that no read returned after the longest read of its list, if that read shows
+    /// an earlier append of the same transaction. If T appended 1 and 2, the read `[1 3]` puts 3
+    /// before 2.
+    fn add_unread_appends(&mut self, longest_reads: &[LongestRead<'_>]) {
+        let mut newest: Vec<Option<Version>> = vec![None; longest_reads.len()];
+        let mut shown: Map<(Key, Value), u32> = Map::default();
+        for (key, longest) in (0..).map(Key).zip(longest_reads) {
+            for &value in longest.list {
+                let Some(writer) = self.writes[&(key, value)].installed_by else { continue };
+                newest[key.0 as usize] = Some(Version { writer, value });
+                shown.insert((key, value), writer);
+            }
+        }
+        // For each list, the last transaction met that has an append in the longest read.
+        let mut last_shown = vec![None; longest_reads.len()];
+        for writer in 0..self.history.operations.len() as u32 {
+            for &Access { key, ref kind } in self.history.accesses(writer) {
+                let AccessKind::Append(value) = *kind else { continue };
+                let at = key.0 as usize;
+                if shown.get(&(key, value)) == Some(&writer) {
+                    last_shown[at] = Some(writer);
+                } else if last_shown[at] == Some(writer)
+                    && !self.writes[&(key, value)].is_listed
+                    && let Some(earlier) = newest[at]
+                    && earlier.writer != writer
+                {
+                    let later = Version { writer, value };
+                    let shown_by = longest_reads[at].reader;
+                    self.edges.push(Overwrite { earlier, later, key, shown_by });
+                }
+            }
+        }
     }
 
     /// The edges of a short cycle, if there is a cycle.
@@ -292,5 +333,30 @@ impl Graph<'_> {
         let earlier = write(edge.earlier);
         let later = write(edge.later);
         format!("in key {key}, a read by {reader} puts {earlier} before {later}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unread_append_follows_the_list_that_shows_its_transaction() {
+        let check_read = |list: &str| {
+            let text = format!(
+                r#"
+{{"process":0,"f":"txn","value":[["append","x",1],["append","x",2]],"start":0,"end":9}}
+{{"process":1,"f":"txn","value":[["append","x",3]],"start":0,"end":9}}
+{{"process":2,"f":"txn","value":[["r","x",{list}]],"start":0,"end":9}}
+"#
+            );
+            let options = crate::formats::Options::default();
+            let histories = crate::formats::read_all(text.as_bytes(), "lists", &options);
+            check(&histories.expect("a history")[0]).err().map(|evidence| evidence.operations)
+        };
+        assert_eq!(check_read("[1,3]"), Some(vec![0, 1, 2]));
+        for list in ["[1]", "[3]", "[3,1]", "[1,2,3]"] {
+            assert_eq!(check_read(list), None, "{list}");
+        }
     }
 }

@@ -34,6 +34,8 @@ pub(super) struct Write {
     /// The transaction's position in the history.
     pub(super) writer: u32,
     pub(super) status: WriteStatus,
+    /// For an append, the element that the same transaction appended to the list just before it.
+    pub(super) previous: Option<Value>,
     /// The index of another write of the same key and value, or [`NONE`].
     next: u32,
 }
@@ -68,6 +70,8 @@ impl WriteIndex {
         // For each key, the last transaction met that writes it. It shows whether the current
         // transaction has written the key too, without a set that is cleared for each transaction.
         let mut last_writer = vec![NONE; keys];
+        // For each list, the index of the last append met.
+        let mut last_append = vec![0; keys];
         for writer in 0..count as u32 {
             let has_failed = history.operations[writer as usize].outcome == Outcome::Failed;
             // Backwards, so that the first write met of each key is the final one.
@@ -94,6 +98,12 @@ impl WriteIndex {
                 } else {
                     WriteStatus::Final
                 };
+                if index.is_list[key as usize] {
+                    if status == WriteStatus::Overwritten {
+                        index.writes[last_append[key as usize]].previous = Some(value);
+                    }
+                    last_append[key as usize] = index.writes.len();
+                }
                 last_writer[key as usize] = writer;
                 index.insert(key, value, writer, status);
             }
@@ -126,7 +136,7 @@ impl WriteIndex {
         match self.heads.entry((key, value)) {
             Entry::Vacant(head) => {
                 head.insert(index);
-                self.writes.push(Write { writer, status, next: NONE });
+                self.writes.push(Write { writer, status, previous: None, next: NONE });
             }
             Entry::Occupied(mut head) => {
                 // Transactions are indexed one after the other, and a new write becomes the head.
@@ -139,7 +149,7 @@ impl WriteIndex {
                     return;
                 }
                 let next = head.insert(index);
-                self.writes.push(Write { writer, status, next });
+                self.writes.push(Write { writer, status, previous: None, next });
             }
         }
     }
