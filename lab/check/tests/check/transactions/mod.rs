@@ -73,7 +73,20 @@ impl Store {
             seen = &seen[..random.below(seen.len() + 1)];
         }
         match self.kind {
-            Kind::Lists => AccessKind::ReadList(Some(seen.into())),
+            Kind::Lists => {
+                let mut list = seen.to_vec();
+                // A prefix always has the appends of each transaction together and in order, so a
+                // few reads lose an element or swap two.
+                if list.len() >= 2 && random.percent(10) {
+                    let at = random.below(list.len() - 1);
+                    if random.percent(50) {
+                        list.remove(at);
+                    } else {
+                        list.swap(at, at + 1);
+                    }
+                }
+                AccessKind::ReadList(Some(list.into()))
+            }
             _ => AccessKind::Read(Some(seen.last().copied().unwrap_or(Value::NIL))),
         }
     }
