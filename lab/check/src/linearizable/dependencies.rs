@@ -45,14 +45,25 @@ mod tests {
     #[test]
     fn the_callers_deadline_stops_the_attempt() {
         let mut text = String::new();
-        for i in 0..10_000 {
-            let times = format!(r#""start":{},"end":{}"#, 2 * i, 2 * i + 1);
-            let accesses = format!(r#"["w",{},{i}],["w",{},{i}]"#, i % 7, (i + 1) % 7);
-            text += &format!(r#"{{"process":{},"f":"txn","value":[{accesses}],{times}}}"#, i % 5);
-            text.push('\n');
+        // The budget is checked only while the first guess at an order is repaired. That guess puts
+        // the first writer of each group first, but the reader shows that it came second.
+        for i in 0..3_000 {
+            let (x, y) = (2 * i, 2 * i + 1);
+            let group = [
+                format!(r#"["w",{x},1]"#),
+                format!(r#"["w",{x},2],["w",{y},2]"#),
+                format!(r#"["r",{x},1],["r",{y},2]"#),
+            ];
+            for (process, accesses) in group.iter().enumerate() {
+                let start = 10 * i + process;
+                let times = format!(r#""start":{start},"end":{}"#, start + 5);
+                text +=
+                    &format!(r#"{{"process":{process},"f":"txn","value":[{accesses}],{times}}}"#);
+                text.push('\n');
+            }
         }
         let history = read_all(text.as_bytes(), "test", &Options::default()).unwrap().remove(0);
-        let all: Vec<u32> = (0..10_000).collect();
+        let all: Vec<u32> = (0..9_000).collect();
         assert!(judge(&history, &all, &Budget::default()).is_some());
         let expired = Budget { deadline: Some(Duration::ZERO), ..Budget::default() };
         assert!(judge(&history, &all, &expired).is_none());
