@@ -261,8 +261,11 @@ fn missing_failover(
         FaultKind::Pause => true,
         // A `leader` fault moves only when another node has taken over, which is proof enough.
         FaultKind::Leader => !has_moved(fault, all_faults),
-        // After a partial partition the leader may still reach a majority, and rightly stay. Of the
-        // other faults, no failover is demanded.
+        // After a partial partition the leader may still reach a majority, and rightly stay. A kill
+        // or a power loss tests recovery even without a failover, and half of the drawn ones end
+        // almost at once, too soon for an election. The other faults leave the node in the cluster,
+        // or test something else. A failover that is not demanded costs at most a warning, and
+        // never changes the verdict.
         _ => fault.planned.is_complete_partition(),
     };
     // A single node has nobody to fail over to.

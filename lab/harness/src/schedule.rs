@@ -170,11 +170,18 @@ fn draw_shape(number: usize, first_partial_shape: usize, rng: &mut Rng) -> Shape
 /// - `Busiest` is the node that sends the most messages, which is usually the leader.
 /// - `Ack` is a node that has just acknowledged a write, and may not have replicated or synced it.
 /// - `MidWrite` is the busiest node while a write has reached only one peer, or is being synced.
+/// - `NewLeader` is the next node to become the leader, which may not have synced its new term or
+///   vote. Only a power loss discards unsynced data, so only its list has this aim. A `leader`
+///   fault also uses it, but later, when it moves to a successor.
+///
+/// The lists cannot change without changing the schedules of recorded seeds.
 fn draw_aim(kind: FaultKind, number: usize, rng: &mut Rng) -> Aim {
     let aims: &[Aim] = match kind {
         FaultKind::Partition | FaultKind::Pause => {
             &[Aim::Busiest, Aim::Busiest, Aim::Ack, Aim::Ack, Aim::Random]
         }
+        // Killing all nodes makes the cluster recover from its files alone. A pause has no `All`:
+        // nodes lose nothing in it, and none would be left to move on without the others.
         FaultKind::Kill => &[Aim::Busiest, Aim::Ack, Aim::Ack, Aim::Random, Aim::All],
         FaultKind::Loss | FaultKind::Duplicate | FaultKind::Reorder => {
             &[Aim::All, Aim::All, Aim::Busiest]
@@ -188,6 +195,9 @@ fn draw_aim(kind: FaultKind, number: usize, rng: &mut Rng) -> Aim {
         FaultKind::DiskError | FaultKind::DiskFull => &[Aim::Busiest, Aim::Random, Aim::All],
         FaultKind::Clock => &[Aim::Busiest, Aim::Random],
         FaultKind::StartupPower => &[Aim::Random, Aim::All],
+        // For a wipe or a corruption, the aim is a placeholder: a run points them all at one node,
+        // so that the other copies of the data survive. A command of the user has unknown effects,
+        // so no node is favored.
         FaultKind::Wipe | FaultKind::Corrupt | FaultKind::Command(_) => &[Aim::Random],
     };
     aims[rng.below(aims.len() as u64) as usize].clone()

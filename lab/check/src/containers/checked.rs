@@ -14,15 +14,16 @@ pub(crate) struct Impossible {
 
 impl Impossible {
     /// A contradiction with its sentence. Operations may be given in any order, and repeatedly.
+    /// Sorting them here only tidies the value: the code that turns a contradiction into evidence
+    /// sorts them and removes duplicates in any case.
     pub(crate) fn new(mut operations: Vec<u32>, reason: String) -> Impossible {
         operations.sort_unstable();
         operations.dedup();
         Impossible { operations, reason }
     }
 
-    /// A contradiction without a sentence. Unlike `new`, this keeps the operations as they are
-    /// given. The report is the same, because the code that turns a contradiction into evidence
-    /// always sorts the operations and removes duplicates.
+    /// A contradiction without a sentence. It leaves the tidying of the operations to the code that
+    /// builds the evidence, so the report is the same as with `new`.
     pub(crate) fn among(operations: Vec<u32>) -> Impossible {
         Impossible { operations, reason: String::new() }
     }

@@ -192,8 +192,13 @@ impl<'a> Cited<'a> {
 
     /// "process 4 read x=1 again after x=2". A value that is written only once cannot come back,
     /// whichever of the two writes is the newer one. The sentence therefore does not claim an
-    /// order. Nor does it claim that the value was written only once: it states just what the
-    /// process saw, so it is also true if real time is what rules out a second write.
+    /// order.
+    ///
+    /// The writers are not counted, because a checker has found the violation already, and this
+    /// only words it. If the value was written twice, something else rules out the second write.
+    /// That may be real time, since violations of linearizability are described here too: the
+    /// second write may have begun after the read. The sentence is then still true, as it states
+    /// just what the process saw, but it is only a part of the proof.
     fn returns_to_value(&self, read: usize, between: usize) -> Option<String> {
         let key = self.operation(read).key;
         // Only a plain read fits the sentence: "again" after a compare-and-set would say that the

@@ -27,7 +27,9 @@ pub(super) fn infer_values(history: &mut History) {
     infer_values_except(history, &[]);
 }
 
-/// Like [`infer_values`], but no write gets one of the `excluded` values.
+/// Like [`infer_values`], but no write gets one of the `excluded` values. This serves a caller that
+/// has not chosen `history.initial` yet, and excludes the candidates, nil and 0. A read of the
+/// initial value would otherwise look like an orphan, and use up a real orphan's write.
 pub(super) fn infer_values_except(history: &mut History, excluded: &[Value]) {
     let mut written: HashSet<(Key, Value), FixedState> = HashSet::default();
     // The positions of each key's valueless writes, in the order of their invocation.
@@ -91,10 +93,13 @@ fn reads_of_orphans(
 ) -> Vec<(Time, Key, Value)> {
     let mut reads = Vec::new();
     for operation in &history.operations {
-        // A read of a register, or a dequeue, returns one value. A read of a whole set or queue
-        // returns many.
+        // Only a plain register is searched for orphans in compare-and-sets. In a text with
+        // appends, the expected value need not come from one write. For a versioned register this
+        // is a limitation: a value that only a compare-and-set saw stays unexplained.
         let may_have_swapped =
             history.model == ModelKind::Register && operation.value_written().is_some();
+        // A read of a register, or a dequeue, returns one value. A read of a whole set or queue
+        // returns many.
         let returned = match (&operation.call, operation.reply()) {
             (Call::Read | Call::Dequeue, Some(Reply::Value(value))) => std::slice::from_ref(value),
             (Call::Read, Some(Reply::Values(members))) => members,

@@ -193,7 +193,9 @@ impl Robustness {
         }
     }
 
-    /// Parses an `Output`, which may report an error in `Error` or in `ClientError`.
+    /// Parses an `Output`, which may report an error in two fields. `Error` means that the request
+    /// failed without a usable response, as in a timeout. `ClientError` is part of a response: the
+    /// store answered, but with an error such as "compacted".
     fn outcome(&mut self, request: &Request, output: &Form<'_>) -> Outcome {
         let error = text(output, "Error");
         let client_error = text(output, "ClientError");
@@ -201,8 +203,9 @@ impl Robustness {
         // errors only as texts, so etcd's messages for those are searched for in both fields.
         let errors = format!("{error} {client_error}");
         // After any other error, such as a timeout, the request may or may not have taken effect.
-        // The exception is a request that only reads and has just a `ClientError`. It has no effect
-        // to be in doubt about, so it counts as answered, with whatever the output has.
+        // The exception is a request that only reads and has just a `ClientError`. The store did
+        // answer it, and it has no effect to be in doubt about. Only what the output records is
+        // checked: a missing result becomes `ReplyBody::Nothing`, and not an empty result.
         let is_in_doubt = || !error.is_empty() || (!client_error.is_empty() && may_write(request));
         let body = if errors.contains("has been compacted") {
             ReplyBody::Compacted

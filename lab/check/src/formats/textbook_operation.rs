@@ -63,6 +63,9 @@ fn is_acknowledgement(word: &str) -> bool {
 pub(super) fn skip_acknowledgement(line: &mut Cursor<'_>) -> bool {
     let mut ahead = *line;
     // The mark before the reply is optional. An arrow is tried first, since `=>` begins with `=`.
+    // These marks differ from those in `result`: `/` is known only here, and `returned` only there.
+    // Both lists just hold customary spellings, and neither is complete. A missing mark costs an
+    // error about the unread text, and no value is guessed.
     if !ahead.eat_arrow() {
         ahead.eat(&["=", ":", "/", "returns ", "返回"]);
     }
@@ -204,7 +207,9 @@ fn compact(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<ReadOrWrite> {
     }
     let mut after_word = *line;
     after_word.advance(word.len());
-    // In `==` and `=>`, the sign is part of a time line or an arrow, and announces no value.
+    // A single `=` makes all of `x1` the key in `Wx1=2`. `==` and `=>` do not, because after a
+    // complete operation such as `Wx1` they may be a time line or an arrow. After `Rx` the value is
+    // still missing, so there `result` does accept them, as in `Rx==1`.
     let has_equals_sign =
         after_word.rest.strip_prefix('=').is_some_and(|after| !after.starts_with(['=', '>']));
     if value.is_empty() || has_equals_sign {

@@ -229,7 +229,9 @@ impl<'a> Schedule<'a> {
                 self.complete_lifetimes(&mut conflict);
                 return Err(conflict);
             }
-            // Hidden elements have delayed this read, and with it all later reads.
+            // Hidden elements have delayed this read, and with it all later reads. A bound names
+            // only one operation, so the read stands in for those elements. A later conflict is
+            // real all the same, but its evidence omits them, and may not prove it alone.
             if moment > earliest.time {
                 earliest = Bound { time: moment, operation: read };
                 bounded_read = read;
@@ -241,6 +243,9 @@ impl<'a> Schedule<'a> {
 
     /// The operations that leave `read` no moment from `earliest` to `latest`.
     fn no_moment(&self, read: u32, earliest: Bound, latest: Bound) -> Conflict {
+        // The bounds cross, so their two operations are the contradiction. In the other cases the
+        // hidden elements are, and the bounds' operations are left out. That can make the evidence
+        // incomplete if an add or a remove set a bound, but never changes the verdict.
         if earliest.time > latest.time {
             return vec![read, earliest.operation, latest.operation];
         }

@@ -14,6 +14,9 @@
 //! A *refusal* is a reply with one of etcd's errors. It is wrong only if the history shows that its
 //! cause did not exist. It changes nothing, but may reveal that a lease has expired.
 //!
+//! Leases and compactions are checked only in part. A reply that is accepted unchecked can only
+//! hide a violation, and never causes a report by itself.
+//!
 //! A request without a reply may never have arrived. The code here assumes that it did arrive. The
 //! caller, which looks for an order of the requests, also tries the history without it.
 
@@ -48,7 +51,10 @@ pub struct Store {
     /// Whether the store may have keys that the history never names, because it was not fresh.
     has_unnamed_keys: bool,
     /// The highest revision at which the history shows a compaction, or 0 if it shows none. It is
-    /// used to check later compactions. Reads are not checked against it.
+    /// used only to check the refusals of later compactions. A compaction creates no revision, so
+    /// revisions do not show whether a read came before or after it, and reads are not checked
+    /// against it. The cost is that a wrong "compacted" refusal of a read goes unnoticed, as does
+    /// an answer from a compacted revision.
     pub compacted: i64,
 }
 
@@ -370,8 +376,10 @@ impl Store {
         let mut effect = Effect::Unchanged;
         for (i, operation) in branch.iter().enumerate() {
             match (operation, replies.get(i)) {
-                // Only a read of the current revision is checked, which etcd assumes for a revision
-                // of 0 or less. The contents at other revisions are not kept.
+                // A revision of 0 or less asks for the current contents. Unlike in `on_range`,
+                // `self.revision` need not name those: earlier steps may have changed the slots,
+                // while the revision advances only after the transaction. So a read that names a
+                // revision is not checked, which can only miss a violation.
                 (TxnOp::Range(range), Some(TxnReply::Range(reply))) if range.revision <= 0 => {
                     self.range(names, range, reply)?;
                 }
@@ -435,6 +443,8 @@ impl Store {
                 Err(Mismatch(format!("lease {id} was refused as existing, but had been revoked")))
             }
             Some(ReplyBody::LeaseRefused) => Ok(()),
+            // A grant is accepted even if the lease counts as granted. The model has no clock, so
+            // the lease may have expired unnoticed, which frees its ID.
             _ => {
                 self.leases.insert(id, Lease::Granted);
                 Ok(())
@@ -446,6 +456,8 @@ impl Store {
         match body {
             // etcd refuses to revoke a lease that does not exist, so the lease may have expired.
             Some(ReplyBody::LeaseRefused) => self.note_expiry(id),
+            // Success is accepted even if the lease has ended already. That is a limitation, which
+            // can only miss a violation: such a lease has no keys left to delete.
             _ => self.end_lease(id),
         }
     }
@@ -499,8 +511,11 @@ impl Store {
     fn on_compact(&mut self, revision: i64, body: Option<&ReplyBody>) -> Checked {
         // etcd refuses to compact at a revision that is compacted already. Until the history shows
         // a compaction, one from outside the history may explain any such refusal. From then on,
-        // the history is assumed to show every compaction. A refusal of the revision as a future
-        // one is not checked.
+        // the history is assumed to show every compaction.
+        //
+        // Unlike for a read, a refusal of the revision as a future one is not compared with
+        // `self.revision`. That is a limitation. A refused compaction changes nothing, so the only
+        // cost is that a wrong refusal goes unnoticed.
         let is_known_uncompacted = self.compacted != 0 && revision > self.compacted;
         match body {
             Some(ReplyBody::Compacted) if is_known_uncompacted => Err(Mismatch(format!(

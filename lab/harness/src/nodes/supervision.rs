@@ -223,11 +223,17 @@ impl ProgramRun<'_> {
         // `may-exit` in the server file says that the server exits on purpose and expects a
         // restart. Death by a fatal signal is not such an exit.
         let is_exit_allowed = file.may_exit && !has_crashed;
-        // A server is right to stop when its disk fails. Any disk error since the node last lost
-        // power excuses an exit, even an error before this start.
+        // A server is right to stop when its disk fails. A restart does not repair what a failed
+        // write or sync left behind, so an error before this start excuses an exit too. A power
+        // loss ends the excuse: it stands for a reboot with a repaired disk, from which the server
+        // must recover. The excuse can hide an unrelated crash, but `abandon_if_exits_continue`
+        // still blames a server that keeps exiting. Fatal log lines have no such second check, so
+        // their excuse is narrower.
         let is_excused_by_disk = self.had_disk_error(node);
         if self.was_interrupted_by_disk(node) {
-            // The test itself may have caused this exit, which so proves nothing either way.
+            // The test itself may have caused this exit, which so proves nothing either way. This
+            // case comes first, so that the exit is neither blamed as a crash nor passed as
+            // excused.
             let cause = "in a run with disk faults, a signal without SA_RESTART can interrupt a call to a file";
             self.blame_server(node, Validity::Unknown, &format!("{how} after EINTR; {cause}"));
         } else if is_exit_allowed {
