@@ -232,6 +232,7 @@ impl<'a> Schedule<'a> {
             // Hidden elements have delayed this read, and with it all later reads. A bound names
             // only one operation, so the read stands in for those elements. A later conflict is
             // real all the same, but its evidence omits them, and may not prove it alone.
+            // The caller checks that, and marks the evidence as `sufficient` only if it does.
             if moment > earliest.time {
                 earliest = Bound { time: moment, operation: read };
                 bounded_read = read;
