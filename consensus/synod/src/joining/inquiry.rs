@@ -142,6 +142,9 @@ impl<'a> Inquiry<'a> {
                 Obstacle::Listening | Obstacle::SilentPeers(_) | Obstacle::Holder
             );
             if is_for_host && self.is_report_due() {
+                // An application to a distant leader can take so long that a report is due after
+                // each one. Without new answers, this process would apply to a dead leader forever.
+                self.ask_peers();
                 return Ok(Step::Wait(obstacle));
             }
             if has_applied {
