@@ -93,8 +93,8 @@ pub enum Special {
         /// The snapshot of another replica.
         snapshot: SnapshotRef,
     },
-    /// Takes a snapshot of the state at this point, unless one is being written. It has no position
-    /// of its own.
+    /// Takes a snapshot of the state at this point. Of those that are requested while another is
+    /// being written, only the last is saved. This delivery has no position of its own.
     Freeze {
         /// The preceding delivery.
         at: Index,

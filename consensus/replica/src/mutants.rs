@@ -44,6 +44,9 @@ synod_core::thread_mutants! {
     /// Notes a peer's snapshot as applied before the checkpoint that makes it the start of the log
     /// is durable.
     NotesSnapshotEarly,
+    /// A snapshot that is requested while another is being written is never taken. The replicas of
+    /// PBFT end with different snapshots, and cannot prove any of them to a peer that lags.
+    SkipsLastSnapshot,
     /// After all volumes were put back, the older copies wait for ever for writes that no member
     /// has.
     RepairWaitsForLostWrites,

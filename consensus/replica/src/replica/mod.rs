@@ -74,6 +74,8 @@ pub struct Replica<M: Machine> {
     /// The earlier states of the machine, for a rewind; `None` if the protocol never rewinds.
     undo_log: Option<UndoLog<M::Frozen>>,
     snapshots: Snapshots,
+    /// The state at the protocol's last [`Special::Freeze`], while another snapshot is being written.
+    requested_snapshot: Option<(Index, M::Frozen)>,
     /// Whether the log has restarted above an adopted snapshot that the machine has not restored
     /// yet. Until it has, the machine's state belongs to no log.
     is_behind: bool,
@@ -148,6 +150,7 @@ impl<M: Machine> Replica<M> {
             is_new: true,
             // The seed differs between incarnations, and so do the IDs of transfers.
             snapshots: Snapshots::new(&limits, snapshot, config.seed),
+            requested_snapshot: None,
             is_behind: false,
             repairing,
         })

@@ -5,7 +5,7 @@
 //! rebuilds the protocol above that position. Once the checkpoint is durable, the log *stands on*
 //! the snapshot: a restart needs that file, and no earlier record.
 //!
-//! 1. `consider_snapshot` finds a snapshot due, and `freeze` has it written in the background.
+//! 1. `consider_snapshot` finds a snapshot due, and `save` has it written in the background.
 //! 2. `saved` reports the durable snapshot to the protocol.
 //! 3. `write_records` passes the checkpoint to the disk.
 //! 4. `checkpointed` learns that a crash can no longer lead back to an earlier snapshot.
@@ -448,6 +448,7 @@ impl<M: Machine> Replica<M> {
     /// Starts a snapshot if one is due or wanted, and none is being written.
     pub(super) fn consider_snapshot<W: World<M>>(&mut self, now: Time, world: &mut W) {
         if self.properties().snapshots == SnapshotPlaces::AsDelivered {
+            self.save_requested_snapshot(now, world);
             return;
         }
         let has_failed = std::mem::take(&mut self.snapshots.write_failed);
@@ -497,7 +498,28 @@ impl<M: Machine> Replica<M> {
             self.snapshots.is_wanted = is_needed;
             return;
         }
-        self.freeze(at, now, world);
+        let frozen = match &mut self.undo_log {
+            None => self.machine.freeze(),
+            Some(undo_log) => undo_log.forget_before(at),
+        };
+        self.save(at, frozen, now, world);
+    }
+
+    /// Starts the snapshot that the protocol has requested last, once no other is being written.
+    ///
+    /// A busy replica may skip a request, but never the last one. Otherwise the replicas of an idle
+    /// cluster could keep snapshots of different positions, and none of them could prove its own to
+    /// a peer that lags.
+    pub(super) fn save_requested_snapshot<W: World<M>>(&mut self, now: Time, world: &mut W) {
+        if self.snapshots.writing.is_some() {
+            mutant!(SkipsLastSnapshot => self.requested_snapshot = None);
+            return;
+        }
+        let Some((at, frozen)) = self.requested_snapshot.take() else { return };
+        // A peer's newer snapshot may have been adopted meanwhile.
+        if self.snapshots.newest.as_ref().is_none_or(|newest| newest.at < at) {
+            self.save(at, frozen, now, world);
+        }
     }
 
     /// The position at which a snapshot can be taken now. A snapshot holds no delivery that may be
@@ -509,8 +531,8 @@ impl<M: Machine> Replica<M> {
         Some(*at)
     }
 
-    /// Writes the state after the delivery at `at` in the background.
-    pub(super) fn freeze<W: World<M>>(&mut self, at: Index, now: Time, world: &mut W) {
+    /// Writes `frozen`, the state after the delivery at `at`, in the background.
+    fn save<W: World<M>>(&mut self, at: Index, frozen: M::Frozen, now: Time, world: &mut W) {
         self.reserve_position(at);
         self.snapshots.writing = Some(at);
         self.snapshots.frozen = Some(at);
@@ -528,10 +550,6 @@ impl<M: Machine> Replica<M> {
                 self.snapshots.ahead = Some(EarlyCheckpoint { at, records });
             }
         }
-        let frozen = match &mut self.undo_log {
-            None => self.machine.freeze(),
-            Some(undo_log) => undo_log.forget_before(at),
-        };
         world.io().save(at, frozen);
     }
 }

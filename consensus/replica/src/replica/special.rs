@@ -73,11 +73,8 @@ impl<M: Machine> Replica<M> {
                     at, self.applied,
                     "a snapshot is taken right behind what was delivered"
                 );
-                if self.snapshots.writing.is_none()
-                    && self.snapshots.newest.as_ref().is_none_or(|newest| newest.at < at)
-                {
-                    self.freeze(at, now, world);
-                }
+                self.requested_snapshot = Some((at, self.machine.freeze()));
+                self.save_requested_snapshot(now, world);
             }
         }
         Ok(Some(work))

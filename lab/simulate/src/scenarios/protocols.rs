@@ -143,6 +143,35 @@ pub(crate) fn kill_after_restore(seed: u64, mutant: Option<&str>) -> RunResult {
     conclude(world)
 }
 
+/// Snapshots fall due faster than the disks write them, while one replica of PBFT is down. It
+/// returns to an idle cluster, which has dropped the decisions that it lacks.
+pub(crate) fn burst_of_snapshots(seed: u64, mutant: Option<&str>) -> RunResult {
+    let options = [
+        ("snapshot_every", "3"),
+        ("log_bytes_max", "1"),
+        ("inflight_max", "16"),
+        ("requests_max", "16"),
+        // Above the last checkpoint, a replica could catch up from repeated votes.
+        ("checkpoint_every", "2"),
+        ("window", "40"),
+    ];
+    let mut plan = plan(PBFT, seed, mutant, &options);
+    // Each replica then executes the decisions in other groups.
+    plan.rates.delay_step = MILLISECOND * 5;
+    let (mut world, others) = start(PBFT, seed, plan);
+    let late = NodeId(4);
+    world.take_down(late);
+    for _ in 0..15 {
+        world.submit(others[0]);
+        world.run_for(MILLISECOND / 4);
+    }
+    world.run_for(TIMEOUT);
+    world.bring_up(late);
+    world.run_for(TIMEOUT * 5);
+    let has_caught_up = world.contents(late) == world.contents(others[0]);
+    verdict(&world).and(if has_caught_up { Ok(()) } else { Err("termination") })
+}
+
 /// The next primary is gone, and the last write of another member hangs for long before its disk
 /// recovers.
 pub(crate) fn election_after_hang(seed: u64, mutant: Option<&str>) -> RunResult {

@@ -76,3 +76,13 @@ fn a_liar_that_is_the_first_to_know_breaks_nothing() {
     }
     assert!(first_to_know > 0, "no liar stood on what nobody else knew");
 }
+
+/// In this run, snapshots fall due while others are being written. A lagging replica needs one that
+/// two others have saved alike.
+#[test]
+fn a_lagging_replica_catches_up_after_a_burst_of_snapshots() {
+    let options = crate::run_options("delay,duplicate,revert", 15);
+    let options = RunOptions { keep: Some(Vec::new()), ..options };
+    let outcome = PBFT.run(50_000_198, &options, Recorder::default()).expect("it runs");
+    assert_eq!(outcome.violation, None);
+}
