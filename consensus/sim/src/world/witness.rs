@@ -30,6 +30,8 @@ pub(super) struct Carriers {
     clone: Option<(NodeId, BTreeMap<u64, StoredObject>)>,
     /// A location at which nothing answers.
     pub(super) mistyped: Option<&'static str>,
+    /// A member whose reads arrive, and whose writes are lost on the way.
+    pub(super) loses_writes_of: Option<NodeId>,
     /// Whether the next test wrongly finds the carrier unsafe.
     pub(super) refuses_once: bool,
     /// Where the first member has tested under each ID: the location, and whether at its clone.
@@ -60,6 +62,7 @@ impl Carriers {
         self.faults.clear();
         self.clone = None;
         self.mistyped = None;
+        self.loses_writes_of = None;
     }
 
     /// From now on, this member's requests go to a clone of the carriers.
@@ -131,7 +134,9 @@ impl<S: Subject> World<S> {
         if request.purpose == WitnessPurpose::Use {
             self.carriers.used.insert(node, request.id);
         }
-        let is_cut = self.has_witness_fault(node, FaultKind::WitnessCut);
+        let is_lost_write = self.carriers.loses_writes_of == Some(node)
+            && request.operation != WitnessOperation::Read;
+        let is_cut = is_lost_write || self.has_witness_fault(node, FaultKind::WitnessCut);
         let delay = self.draw_witness_delay(node, &request.operation);
         // A proxy may report a failure, and pass the request on all the same.
         let is_test = matches!(request.operation, WitnessOperation::Verify { .. });

@@ -163,8 +163,11 @@ impl<S: Subject> World<S> {
         self.expect(RECOVERS, |world| !world.witness_status(holder).decides_alone)?;
         self.take_down(peer);
         self.carriers.heal();
-        if self.rng.chance(0.5) {
-            self.hit_witness(holder, FaultKind::WitnessCut, lasts, 0);
+        // Any write of the holder that arrives first makes the release fail, and so harmless.
+        match self.rng.below(3) {
+            0 => self.hit_witness(holder, FaultKind::WitnessCut, lasts, 0),
+            1 => self.carriers.loses_writes_of = Some(holder),
+            _ => {}
         }
         self.run_for(lasts);
         self.carriers.heal();

@@ -105,11 +105,13 @@ pub(crate) fn new_command_beside_barred(seed: u64, mutant: Option<&str>) -> RunR
 /// blackout.
 pub(crate) fn late_mount_before_blackout(seed: u64, mutant: Option<&str>) -> RunResult {
     let (mut plan, stray) = (plan(RAFT, seed, mutant, &[]), NodeId(1));
-    let unmount = Fault::Accident { target: Target::Node(stray), lasts: TIMEOUT * 30, draw: 0 };
+    // The founder waits up to 30 s for its silent peers before it starts.
+    let start_alone = TIMEOUT * 35;
+    let unmount = Fault::Accident { target: Target::Node(stray), lasts: TIMEOUT * 120, draw: 0 };
     schedule(&mut plan, MILLISECOND, FaultKind::LateMount, unmount);
     schedule(
         &mut plan,
-        TIMEOUT * 4,
+        start_alone + TIMEOUT,
         FaultKind::Blackout,
         Fault::Blackout { loss: Loss::Suffix, down: TIMEOUT },
     );
@@ -119,7 +121,7 @@ pub(crate) fn late_mount_before_blackout(seed: u64, mutant: Option<&str>) -> Run
     world.run_for(START);
     world.part(stray, NodeId(2));
     world.part(stray, NodeId(3));
-    world.run_for(TIMEOUT * 3);
+    world.run_for(start_alone);
     write(&mut world, NodeId(2), 100);
     world.run_for(TIMEOUT * 5);
     world.heal_links();
