@@ -209,7 +209,7 @@ pub(crate) fn assignments(names: &[String]) -> String {
         // The subject names only variables that are set, so the default is not expected to be used.
         let value = std::env::var_os(name).unwrap_or_default().to_string_lossy().into_owned();
         // Results are shared and kept as CI artifacts, so a secret is named without its value:
-        // `TOKEN="$TOKEN"` takes it from the shell of whoever runs the replay.
+        // `TOKEN="$TOKEN"` takes it from the shell in which the replay runs.
         if looks_secret(name, &value) {
             _ = write!(out, "{name}=\"${name}\" ");
         } else {

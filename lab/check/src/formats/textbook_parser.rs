@@ -114,7 +114,10 @@ impl<'a> Parser<'a> {
     /// Whether the index of `operation` gives it another process than the previous operation has.
     /// Under a `label`, an index names no process.
     fn names_another_process(&self, label: Option<&str>, operation: &ReadOrWrite) -> bool {
-        let (None, Some(index)) = (label, &operation.index) else { return false };
+        if label.is_some() {
+            return false;
+        }
+        let Some(index) = &operation.index else { return false };
         self.entries.last().is_none_or(|previous| previous.process != format!("P{index}"))
     }
 

@@ -65,8 +65,9 @@ pub(super) fn find(
     let time_helps = facts.len() >= TRANSACTIONS_MIN
         && history.clock == Clock::Shared
         && !facts.reads_only_lists();
-    let Some(violates) = piece_check.filter(|_| time_helps) else {
-        return search(history, facts, level, None, budget);
+    let violates = match piece_check {
+        Some(violates) if time_helps => violates,
+        _ => return search(history, facts, level, None, budget),
     };
 
     let mut timely = without_stale_reads(history, facts);

@@ -121,5 +121,5 @@ impl KeyPool {
 /// Whether a key has had no write. A key that replaces a retired one is written at once, so only an
 /// initial key can be unwritten. Such a key is still at the position that equals its number.
 fn is_unwritten(active: &[ActiveKey], key: u64) -> bool {
-    active.get(key as usize).is_some_and(|it| it.key == key && it.writes == 0)
+    active.get(key as usize).is_some_and(|initial| initial.key == key && initial.writes == 0)
 }
