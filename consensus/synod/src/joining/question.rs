@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_net::http::{Connection, Request};
 use synod_net::{Address, PeerSecurity, connect};
+use tokio::time::Instant;
 
 /// How long each step of a question to a peer may take: the connect, the TLS handshake and the
 /// request. The peer then counts as silent, and is asked again.
@@ -65,9 +66,12 @@ pub async fn fetch(
         Ok(request) => request,
         Err(error) => return Outcome::Unknown(error.to_string()),
     };
+    // A late close shows no absence: a member, too, closes a connection that has stalled.
+    let began = Instant::now();
+    let is_closed_at_once = |error: &io::Error| is_closed(error) && began.elapsed() < limit / 2;
     let mut connection = match Connection::open(address, security, limit).await {
         Ok(connection) => connection,
-        Err(error) if connect::proves_absence(&error) || is_closed(&error) => {
+        Err(error) if connect::proves_absence(&error) || is_closed_at_once(&error) => {
             return Outcome::Absent(error.to_string());
         }
         Err(error) => return classify_rest(&error),
@@ -80,7 +84,7 @@ pub async fn fetch(
         },
         // A proxy accepts the connection, and closes it if its backend is down. But a server that
         // has completed a TLS handshake exists: it may only not know this member's name yet.
-        Err(error) if is_closed(&error) && !security.has_tls_with(address) => {
+        Err(error) if is_closed_at_once(&error) && !security.has_tls_with(address) => {
             Outcome::Absent(error.to_string())
         }
         Err(error) => classify_rest(&error),
@@ -132,5 +136,18 @@ mod tests {
         assert_eq!(outcome(Some(missing)).await, Outcome::Answer(None));
         assert!(matches!(outcome(Some("")).await, Outcome::Absent(_)));
         assert!(matches!(outcome(None).await, Outcome::Unknown(_)));
+    }
+
+    #[tokio::test]
+    async fn a_late_close_is_no_absence() {
+        let limit = Duration::from_secs(1);
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = Address::from(listener.local_addr().unwrap());
+        tokio::spawn(async move {
+            let _open = listener.accept().await.unwrap();
+            tokio::time::sleep(limit * 2 / 3).await;
+        });
+        let outcome = fetch(&address, "/page", &PeerSecurity::default(), limit).await;
+        assert!(matches!(outcome, Outcome::Unknown(_)), "{outcome:?}");
     }
 }
