@@ -322,7 +322,7 @@ impl<M: Machine> Replica<M> {
     /// The snapshot could not be written, for example because the disk is full. The log keeps
     /// growing, and the write is retried after `SAVE_AGAIN_AFTER`. The retry must not wait until a
     /// snapshot is due again: the protocol's memory may be full, and it refuses proposals until
-    /// there is a snapshot.
+    /// there is a snapshot. A protocol that chooses the positions itself gets no retry.
     pub fn save_failed(&mut self) {
         self.snapshots.writing = None;
         self.snapshots.write_failed = true;
