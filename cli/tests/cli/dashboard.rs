@@ -39,8 +39,8 @@ fn the_dashboard_shows_usage() {
         return;
     }
     let cluster = Cluster::start(1, &["--bcrypt-cost=4"]);
-    let mut client = cluster.members[0].client();
-    let mut call = |path: &str, request| client.call(path, &request).expect(path);
+    // Each call has its own connection: the member closes one that idles while the browser starts.
+    let call = |path: &str, request| cluster.members[0].client().call(path, &request).expect(path);
     for key in
         [&b"<img src=x onerror=alert(1)>/a"[..], b"odd\xff/\x1b\n\xe2\x80\xae\xc3\xa9", b"mine/a/b"]
     {
