@@ -91,17 +91,19 @@ fn reads_of_orphans(
     history: &History,
     written: &HashSet<(Key, Value), FixedState>,
 ) -> Vec<(Time, Key, Value)> {
+    let is_versioned = history.model == ModelKind::Versioned;
+    let is_register = is_versioned || history.model == ModelKind::Register;
     let mut reads = Vec::new();
     for operation in &history.operations {
-        // Only a plain register is searched for orphans in compare-and-sets. In a text with
-        // appends, the expected value need not come from one write. For a versioned register this
-        // is a limitation: a value that only a compare-and-set saw stays unexplained.
-        let may_have_swapped =
-            history.model == ModelKind::Register && operation.value_written().is_some();
+        // Only a register is searched for orphans in compare-and-sets. In a text with appends, the
+        // expected value need not come from one write.
+        let may_have_swapped = is_register && operation.value_written().is_some();
         // A read of a register, or a dequeue, returns one value. A read of a whole set or queue
         // returns many.
         let returned = match (&operation.call, operation.reply()) {
             (Call::Read | Call::Dequeue, Some(Reply::Value(value))) => std::slice::from_ref(value),
+            // The reply is `[version value]`, and no write needs to explain the version.
+            (Call::Read, Some(Reply::Values(pair))) if is_versioned => &pair[1..],
             (Call::Read, Some(Reply::Values(members))) => members,
             // A compare-and-set that took effect has read its expected value. If it timed out, it
             // sorts last, and so gets only a write that no certain read needs.
@@ -174,5 +176,29 @@ mod tests {
             {:process 0 :type :ok :f :read :value 8}";
         let histories = formats::read_all(text.as_bytes(), "test", &Options::default()).unwrap();
         assert_eq!(linearizable::check(&histories[0], &Budget::default()).0.decided(), Some(true));
+    }
+
+    /// The only valueless write must get the value that was seen, and not its version.
+    #[test]
+    fn a_versioned_register_has_orphans_too() {
+        let writes = "
+            {:process 0 :type :invoke :f :write :value [nil nil]}
+            {:process 0 :type :ok :f :write :value [1 5]}
+            {:process 1 :type :invoke :f :write :value [nil nil]}
+            {:process 1 :type :info :f :write :value [nil nil]}";
+        let read = "
+            {:process 0 :type :invoke :f :read :value [nil nil]}
+            {:process 0 :type :ok :f :read :value [2 7]}";
+        let swap = "
+            {:process 0 :type :invoke :f :cas :value [nil [7 8]]}
+            {:process 0 :type :ok :f :cas :value [3 [7 8]]}";
+        for observer in [read, swap] {
+            let text = format!("{writes}{observer}");
+            let history =
+                formats::read_all(text.as_bytes(), "test", &Options::default()).unwrap().remove(0);
+            assert_eq!(history.model, crate::history::ModelKind::Versioned);
+            let verdict = linearizable::check(&history, &Budget::default()).0;
+            assert_eq!(verdict.decided(), Some(true), "{observer}");
+        }
     }
 }
