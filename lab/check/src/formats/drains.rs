@@ -14,18 +14,18 @@
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 
-use crate::history::{Call, History, Key, Operation, Outcome, Reply, Value};
+use crate::history::{Call, History, Key, Operation, Outcome, Process, Reply, Time, Value};
 
 /// Repeats each drain of unknown outcome once for every element that it can have taken.
-/// A drain has already been stored as one `Call::Dequeue`, so only its line in the input tells it
-/// from a plain dequeue. `drain_lines` has the numbers of those lines. As a limitation, a dequeue
-/// of unknown outcome that shares its line with a drain is repeated too, which can hide a loss.
-pub(super) fn expand_unanswered(history: &mut History, drain_lines: &[u32]) {
-    let drain_lines: HashSet<u32, FixedState> = drain_lines.iter().copied().collect();
+/// A drain has already been stored as one `Call::Dequeue`, so `drains` tells it from a plain
+/// dequeue, by its process and the time of its invocation. Its line would not do, because a whole
+/// history may be written on one line.
+pub(super) fn expand_unanswered(history: &mut History, drains: &[(Process, Time)]) {
+    let drains: HashSet<(Process, Time), FixedState> = drains.iter().copied().collect();
     let is_unanswered_drain = |operation: &Operation| {
         operation.is_unknown()
             && operation.call == Call::Dequeue
-            && drain_lines.contains(&operation.line)
+            && drains.contains(&(operation.process, operation.invoked))
     };
     // Most histories have no such drain, and need not be copied.
     if !history.operations.iter().any(is_unanswered_drain) {
@@ -70,7 +70,14 @@ fn count_remaining_elements(history: &History) -> HashMap<Key, usize, FixedState
 
 #[cfg(test)]
 mod tests {
+    use crate::budget::Budget;
     use crate::formats::{Options, read_all};
+    use crate::linearizable;
+
+    fn is_linearizable(text: &str) -> Option<bool> {
+        let histories = read_all(text.as_bytes(), "drain", &Options::default()).expect("a history");
+        linearizable::check(&histories[0], &Budget::default()).0.decided()
+    }
 
     /// A drain can take both remaining elements, although the dequeued one came from an enqueue
     /// that timed out.
@@ -86,5 +93,17 @@ mod tests {
         let histories = read_all(text.as_bytes(), "drain", &Options::default()).expect("a history");
         let of_drain = histories[0].operations.iter().filter(|operation| operation.invoked == 8);
         assert_eq!(of_drain.count(), 2);
+    }
+
+    /// The dequeue that timed out can explain only one of the two missing elements.
+    #[test]
+    fn a_dequeue_on_the_line_of_a_drain_is_not_repeated() {
+        let text = "[
+            {:process 0 :type :invoke :f :enqueue :value 1} {:process 0 :type :ok :f :enqueue}
+            {:process 0 :type :invoke :f :enqueue :value 2} {:process 0 :type :ok :f :enqueue}
+            {:process 1 :type :invoke :f :dequeue} {:process 1 :type :info :f :dequeue}
+            {:process 0 :type :invoke :f :drain} {:process 0 :type :ok :f :drain :value []}]";
+        assert_eq!(is_linearizable(text), Some(false));
+        assert_eq!(is_linearizable(&text.replace('\n', " ")), Some(false));
     }
 }

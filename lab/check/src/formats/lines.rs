@@ -354,11 +354,11 @@ impl<'a> LineBuffer<'a> {
         let mut interpretation = Interpretation::new(&self.survey, model, Keys::One);
         let mut unanswered_drains = Vec::new();
         for operation in self.pending.into_items() {
-            let line = operation.common.line;
+            let CommonFields { process, invoked, line, .. } = operation.common;
             // A drain takes all elements of a queue. If it got no reply, only the whole history
             // shows how many it may have taken, so `drains` expands it at the end.
             if operation.function == Function::Drain && operation.common.status == Status::Info {
-                unanswered_drains.push(line);
+                unanswered_drains.push((process, invoked));
             }
             convert(&mut self.builder, &mut interpretation, operation).map_err(|expected| {
                 ImportError::new(plan.format, Place::start_of(line), expected)

@@ -89,9 +89,9 @@ pub(super) struct Replay {
     has_late_values: bool,
     /// The values in the completions of writes, where they differ from the values in the calls.
     stamps: Stamps,
-    /// The lines that invoke drains. In the history, a drain looks like any other dequeue, so only
-    /// its line identifies it.
-    drain_lines: Vec<u32>,
+    /// The process and the invocation time of each drain, which in the history looks like any other
+    /// dequeue.
+    drains: Vec<(Process, Time)>,
     /// The invocation times of the final reads.
     final_reads: Vec<Time>,
 }
@@ -103,7 +103,7 @@ impl Replay {
             interpretation,
             has_late_values: false,
             stamps: Stamps::new(),
-            drain_lines: Vec::new(),
+            drains: Vec::new(),
             final_reads: Vec::new(),
         }
     }
@@ -127,14 +127,15 @@ impl Replay {
 
     fn invoke(&mut self, process: Process, time: Time, event: Event) -> Result<(), Expected> {
         let Event { function, key, value, id, line, is_final_read, .. } = event;
-        if function == Function::Drain {
-            self.drain_lines.push(line);
-        }
         let (key, call) = self.interpretation.call(&mut self.builder, function, key, value)?;
         self.builder.invoke(Invocation { process, key, call, time, id, line });
+        // The builder may have corrected the time, to keep the events in their order.
+        let time = self.builder.last_time();
         if is_final_read {
-            // The builder may have corrected `time`, to keep the events in their order.
-            self.final_reads.push(self.builder.last_time());
+            self.final_reads.push(time);
+        }
+        if function == Function::Drain {
+            self.drains.push((process, time));
         }
         Ok(())
     }
@@ -243,7 +244,7 @@ impl Replay {
         if self.has_late_values {
             late::infer_values(&mut recording.history);
         }
-        drains::expand_unanswered(&mut recording.history, &self.drain_lines);
+        drains::expand_unanswered(&mut recording.history, &self.drains);
         recording.final_reads = self.final_reads;
         recording
     }
