@@ -195,9 +195,17 @@ impl Builder {
         // Unlike `complete`, this needs no warning: the caller passes a completion without an open
         // call to `complete` instead.
         let Some(drain) = self.open_calls.remove(&process.0) else { return };
+        let OpenCall { key, call, invoked, id, line } = drain;
+        let outcome = Outcome::Unknown;
+        let drain = Operation { process, key, call, outcome, invoked, completed: time, id, line };
+        self.push_each(&drain, taken);
+    }
+
+    /// Adds the takes of a completed drain, as [`Builder::complete_each`] describes them. `drain`
+    /// is only their template, so its outcome is unused.
+    pub(crate) fn push_each(&mut self, drain: &Operation, taken: &[Value]) {
         for &value in taken.iter().chain([&Value::NIL]) {
-            let take = OpenCall { call: drain.call.clone(), ..drain };
-            self.close(process, take, Outcome::Ok(Reply::Value(value)), time);
+            self.push(Operation { outcome: Outcome::Ok(Reply::Value(value)), ..drain.clone() });
         }
     }
 

@@ -106,4 +106,19 @@ mod tests {
         assert_eq!(is_linearizable(text), Some(false));
         assert_eq!(is_linearizable(&text.replace('\n', " ")), Some(false));
     }
+
+    #[test]
+    fn a_history_without_invocations_may_have_drains() {
+        let with_drain = |drain: &str| {
+            is_linearizable(&format!(
+                "{{:process 0 :type :ok :f :enqueue :value 1}}
+                 {{:process 0 :type :ok :f :enqueue :value 2}}
+                 {{:process 1 :f :drain {drain}}}
+                 {{:process 0 :type :ok :f :dequeue :value nil}}"
+            ))
+        };
+        assert_eq!(with_drain(":type :ok :value [1 2]"), Some(true));
+        assert_eq!(with_drain(":type :ok :value [1]"), Some(false));
+        assert_eq!(with_drain(":type :info"), Some(true));
+    }
 }

@@ -439,15 +439,10 @@ fn convert(
     let (key, mut call) = interpretation.call(builder, function, key, argument)?;
 
     if function == Function::Drain && is_ok {
-        // A drain takes elements until the queue is empty. It becomes one dequeue for each element,
-        // and a last one that returns nil. `drain` is only their template, so its outcome is
-        // unused.
+        // The models have no drain, so it becomes one dequeue for each element.
         let elements = interpretation.drained_elements(builder, returned)?;
         let drain = common.operation(builder, key, call, Outcome::Unknown);
-        for &element in elements.iter().chain([&Value::NIL]) {
-            let outcome = Outcome::Ok(Reply::Value(element));
-            builder.push(Operation { outcome, ..drain.clone() });
-        }
+        builder.push_each(&drain, &elements);
         return Ok(());
     }
     let outcome = match (common.status, result) {

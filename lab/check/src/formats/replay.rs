@@ -191,8 +191,7 @@ impl Replay {
 
     /// Adds a whole operation, in a history without invocations. The event's value is both the
     /// argument and the result, and its position in the input serves as its time. The special cases
-    /// of `add_event` do not apply here: drains, refusals and stamped values are handled only for a
-    /// completion that has an invocation.
+    /// of refusals and stamped values apply only to a completion that has an invocation.
     pub(super) fn add_lone_completion(
         &mut self,
         event: Event,
@@ -200,31 +199,39 @@ impl Replay {
     ) -> Result<(), Expected> {
         let Event { process, event_type, function, key, value, id, line, .. } = event;
         let builder = &mut self.builder;
-        let (key, mut call) = self.interpretation.call(builder, function, key, value.clone())?;
-        let outcome = match event_type {
-            EventType::Ok => {
-                let (corrected_call, reply) =
-                    self.interpretation.reply(builder, function, &call, value)?;
-                call = corrected_call.unwrap_or(call);
-                Outcome::Ok(reply)
-            }
-            EventType::Fail => Outcome::Failed,
-            // `Invoke` cannot occur: if the history had any invocation, the script would pass all
-            // its events to `add_event`.
-            EventType::Info | EventType::Invoke => Outcome::Unknown,
-        };
-        let id = builder.id(Some(id.unwrap_or(position as u64)));
-        builder.push(Operation {
+        let (key, call) = self.interpretation.call(builder, function, key, value.clone())?;
+        let mut operation = Operation {
             // As in `add_event`, the fallback is never used.
             process: process.unwrap_or(Process(0)),
             key,
             call,
-            outcome,
+            outcome: Outcome::Unknown,
             invoked: position as Time,
             completed: position as Time,
-            id,
+            id: builder.id(Some(id.unwrap_or(position as u64))),
             line,
-        });
+        };
+        match event_type {
+            EventType::Ok if function == Function::Drain => {
+                let elements = self.interpretation.drained_elements(builder, value)?;
+                builder.push_each(&operation, &elements);
+                return Ok(());
+            }
+            EventType::Ok => {
+                let (corrected_call, reply) =
+                    self.interpretation.reply(builder, function, &operation.call, value)?;
+                operation.call = corrected_call.unwrap_or(operation.call);
+                operation.outcome = Outcome::Ok(reply);
+            }
+            EventType::Fail => operation.outcome = Outcome::Failed,
+            EventType::Info if function == Function::Drain => {
+                self.drains.push((operation.process, operation.invoked));
+            }
+            // `Invoke` cannot occur: if the history had any invocation, the script would pass all
+            // its events to `add_event`.
+            EventType::Info | EventType::Invoke => {}
+        }
+        builder.push(operation);
         Ok(())
     }
 
