@@ -21,7 +21,7 @@
 use super::error::Expected;
 use super::form::{Form, Kind, Malformed, datum};
 use super::function::Mapping;
-use super::raw::RawValue;
+use super::raw::{AccessesWithSets, RawValue, is_set};
 use super::survey::Survey;
 use crate::builder::Builder;
 use crate::history::*;
@@ -36,9 +36,25 @@ pub(super) fn from_form(
     mapping: &Mapping,
     value: &Form<'_>,
     text: &str,
-) -> Result<Box<[Access]>, Malformed> {
+) -> Result<RawValue, Malformed> {
     let forms = value.seq().ok_or_else(|| value.expected(EXPECTED))?;
-    forms.iter().map(|form| access_from_form(builder, survey, mapping, form, text)).collect()
+    let mut accesses = Vec::with_capacity(forms.len());
+    let mut sets = Vec::new();
+    for form in forms {
+        let access = access_from_form(builder, survey, mapping, form, text)?;
+        if let (AccessKind::ReadList(_), Some([_, _, read])) = (&access.kind, form.seq())
+            && is_set(read, text)
+        {
+            let set = RawValue::from_form(builder, read, text).into_value(builder);
+            sets.push((accesses.len(), set));
+        }
+        accesses.push(access);
+    }
+    let accesses = accesses.into_boxed_slice();
+    if sets.is_empty() {
+        return Ok(RawValue::Accesses(accesses));
+    }
+    Ok(RawValue::AccessesWithSets(Box::new(AccessesWithSets { accesses, sets })))
 }
 
 /// Parses `[f key value]`, or `[r key]`, which means the same as `[r key nil]`.
@@ -66,8 +82,7 @@ fn access_from_form(
     let mut intern = |form: &Form<'_>| RawValue::from_form(builder, form, text).into_value(builder);
     let kind = match (name, &value.kind) {
         (Some("r" | "read"), Kind::Nil) => AccessKind::Read(None),
-        // A set is parsed as a list too, because the model is not known yet. As a limitation, a
-        // register's read of `#{1 2}` thus becomes `[1 2]`, and does not match the set's write.
+        // A set is parsed as a list too, because the model is not known yet.
         (Some("r" | "read"), Kind::Seq(members)) => {
             survey.has_txn_list_reads = true;
             AccessKind::ReadList(Some(members.iter().map(intern).collect()))
@@ -127,18 +142,28 @@ fn access_from_raw(builder: &mut Builder, access: RawValue) -> Result<Access, Ex
     Ok(Access { key, kind })
 }
 
+/// Turns each set that was read into a single value, for a history that has registers. As a list,
+/// the read of `#{2 1}` would not match the write of `#{1 2}`.
+pub(super) fn sets_to_values(with_sets: AccessesWithSets) -> Box<[Access]> {
+    let AccessesWithSets { mut accesses, sets } = with_sets;
+    for (position, set) in sets {
+        accesses[position].kind = AccessKind::Read(Some(set));
+    }
+    accesses
+}
+
 /// Turns each list that was read into a single value, for a history of registers.
 pub(super) fn lists_to_values(builder: &mut Builder, accesses: &mut [Access]) {
     for access in accesses {
-        if let AccessKind::ReadList(Some(members)) = &mut access.kind {
-            // The read must get the same value as the write of that list. A written list is parsed
-            // as a `Pair` if it has two scalars, and as `Values` if it has any other number.
-            let list = match &members[..] {
-                [first, second] => RawValue::Pair(*first, *second),
-                _ => RawValue::Values(std::mem::take(members)),
-            };
-            access.kind = AccessKind::Read(Some(list.into_value(builder)));
-        }
+        list_to_value(builder, access);
+    }
+}
+
+/// Gives the read of a list the same value that a write of that list has.
+fn list_to_value(builder: &mut Builder, access: &mut Access) {
+    if let AccessKind::ReadList(Some(members)) = &mut access.kind {
+        let list = RawValue::Values(std::mem::take(members));
+        access.kind = AccessKind::Read(Some(list.into_value(builder)));
     }
 }
 
@@ -157,12 +182,13 @@ pub(super) fn resolve_nil_reads(accesses: &mut [Access], model: ModelKind) {
     }
 }
 
-/// Turns the empty lists that were read from registers back into nil.
+/// Turns the lists that were read from registers into values, and the empty ones back into nil.
 ///
 /// A history with the model `ListAppend` may have registers too: keys that are written, and never
 /// appended to. Only the whole history shows which keys those are. `resolve_nil_reads` sees one
 /// reply at a time, so it has made an empty list of every read of nil.
-pub(super) fn restore_nil_registers(history: &mut History) {
+pub(super) fn restore_registers(builder: &mut Builder) {
+    let history = builder.history_mut();
     let mut is_written = vec![false; history.keys.len()];
     let mut is_appended_to = vec![false; history.keys.len()];
     for operation in &history.operations {
@@ -175,18 +201,24 @@ pub(super) fn restore_nil_registers(history: &mut History) {
             }
         }
     }
-    for operation in &mut history.operations {
+    // The operations are taken out, because the builder interns values while they are changed.
+    let mut operations = std::mem::take(&mut history.operations);
+    for operation in &mut operations {
         let Outcome::Ok(Reply::Txn(accesses)) = &mut operation.outcome else { continue };
         for access in accesses {
             let key = access.key.0 as usize;
             let is_register = is_written[key] && !is_appended_to[key];
-            let is_empty_list =
-                matches!(&access.kind, AccessKind::ReadList(Some(list)) if list.is_empty());
-            if is_register && is_empty_list {
+            if !is_register {
+                continue;
+            }
+            if matches!(&access.kind, AccessKind::ReadList(Some(list)) if list.is_empty()) {
                 access.kind = AccessKind::Read(Some(Value::NIL));
+            } else {
+                list_to_value(builder, access);
             }
         }
     }
+    builder.history_mut().operations = operations;
 }
 
 /// If every transaction has exactly one access, converts the history to plain reads and writes of
@@ -268,5 +300,37 @@ mod tests {
         history.operations[0].call = Call::Txn(vec![append].into());
         assert!(!super::convert_to_registers(&mut history));
         assert!(matches!(history.operations[0].call, Call::Txn(_)));
+    }
+
+    /// A register may hold a set or a list, whether or not the history has appends too.
+    #[test]
+    fn the_read_of_a_collection_matches_its_write() {
+        use crate::history::{AccessKind, Reply};
+
+        let cases = [
+            ("#{1 2}", "#{2 1}", true),
+            ("#{}", "#{}", true),
+            ("[1 2]", "[1 2]", true),
+            ("[1 [2]]", "[1 [2]]", true),
+            ("#{1 2}", "#{1}", false),
+            ("[1 2]", "[2 1]", false),
+        ];
+        for other in ["[:w :y 1]", "[:append :y 1]"] {
+            for (written, read, is_same) in cases {
+                let text = format!(
+                    "{{:process 0 :type :invoke :f :txn :value [[:w :x {written}] [:r :x nil] {other}]}}
+                     {{:process 0 :type :ok :f :txn :value [[:w :x {written}] [:r :x {read}] {other}]}}"
+                );
+                let histories = formats::read_all(text.as_bytes(), "test", &Options::default());
+                let history = histories.unwrap().remove(0);
+                let Some(Reply::Txn(accesses)) = history.operations[0].reply() else { panic!() };
+                let (AccessKind::Write(wrote), AccessKind::Read(Some(saw))) =
+                    (&accesses[0].kind, &accesses[1].kind)
+                else {
+                    panic!("{text}: {accesses:?}")
+                };
+                assert_eq!(wrote == saw, is_same, "{text}");
+            }
+        }
     }
 }

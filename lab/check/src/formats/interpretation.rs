@@ -38,6 +38,8 @@ pub(super) struct Interpretation {
     is_keyed: bool,
     /// Whether reads and writes have lists of accesses as their values, as transactions do.
     values_are_accesses: bool,
+    /// Whether transactions access registers, alone or beside lists.
+    has_registers: bool,
     /// A cache for keyed histories: the key with the same name as a value, by the value's number.
     key_by_value: Vec<Option<Key>>,
 }
@@ -74,6 +76,7 @@ impl Interpretation {
             // If a model without transactions is declared, `[[:r x 1]]` is a value like any other.
             values_are_accesses: survey.values_are_accesses(keys)
                 && declared_model.is_none_or(has_accesses),
+            has_registers: model == ModelKind::TxnRegister || survey.has_txn_writes,
             key_by_value: Vec::new(),
         }
     }
@@ -246,6 +249,14 @@ impl Interpretation {
         key: Key,
         raw: RawValue,
     ) -> Result<Box<[Access]>, Expected> {
+        let raw = match raw {
+            // Appends have an order, so a set is a register's value if the history has registers.
+            RawValue::AccessesWithSets(with_sets) if self.has_registers => {
+                RawValue::Accesses(accesses::sets_to_values(*with_sets))
+            }
+            RawValue::AccessesWithSets(with_sets) => RawValue::Accesses(with_sets.accesses),
+            other => other,
+        };
         if let RawValue::Accesses(mut accesses) = raw {
             // The parser took `[:r x [1]]` for the read of a list. Here `[1]` is a register's
             // value.
@@ -396,15 +407,16 @@ impl Interpretation {
         if may_convert && accesses::convert_to_registers(history) {
             self.workload = Workload::SingleAccess;
         }
-        // A history of lists may have registers too, whose reads of nil were taken for empty lists.
-        if self.model == ModelKind::ListAppend {
-            accesses::restore_nil_registers(history);
-        }
         if self.model == ModelKind::KeyValue {
             replace_nil_with_empty_text(history);
         }
+        // A history of lists may have registers too, whose reads were taken for reads of lists.
+        if self.model == ModelKind::ListAppend {
+            accesses::restore_registers(&mut builder);
+        }
         match &mut self.workload {
             Workload::Log(log) => {
+                let history = builder.history_mut();
                 // `assign` and `subscribe` only choose the keys that a process polls. They were
                 // stored as transactions for the time being, and must not be checked as such.
                 logs::take_assignments(history, log);
