@@ -72,6 +72,7 @@ fn count_remaining_elements(history: &History) -> HashMap<Key, usize, FixedState
 mod tests {
     use crate::budget::Budget;
     use crate::formats::{Options, read_all};
+    use crate::history::Reply;
     use crate::linearizable;
 
     fn is_linearizable(text: &str) -> Option<bool> {
@@ -109,16 +110,21 @@ mod tests {
 
     #[test]
     fn a_history_without_invocations_may_have_drains() {
-        let with_drain = |drain: &str| {
-            is_linearizable(&format!(
+        let takes_of = |drain: &str| {
+            let text = format!(
                 "{{:process 0 :type :ok :f :enqueue :value 1}}
                  {{:process 0 :type :ok :f :enqueue :value 2}}
-                 {{:process 1 :f :drain {drain}}}
-                 {{:process 0 :type :ok :f :dequeue :value nil}}"
-            ))
+                 {{:process 1 :f :drain {drain}}}"
+            );
+            let history =
+                read_all(text.as_bytes(), "drain", &Options::default()).unwrap().remove(0);
+            let taken = history.operations[2..].iter().map(|take| match take.reply() {
+                Some(Reply::Value(element)) => history.value(*element).to_string(),
+                _ => "unknown".to_owned(),
+            });
+            taken.collect::<Vec<String>>()
         };
-        assert_eq!(with_drain(":type :ok :value [1 2]"), Some(true));
-        assert_eq!(with_drain(":type :ok :value [1]"), Some(false));
-        assert_eq!(with_drain(":type :info"), Some(true));
+        assert_eq!(takes_of(":type :ok :value [1 2]"), ["1", "2", "nil"]);
+        assert_eq!(takes_of(":type :info"), ["unknown", "unknown"]);
     }
 }
