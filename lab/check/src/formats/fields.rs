@@ -213,37 +213,10 @@ fn is_typing_error(name: &str, field: &str) -> bool {
         3..=6 => 1,
         _ => 2,
     };
-    // An edit changes the length by at most one, so the lengths rule out most names cheaply.
+    // An edit inserts, deletes or replaces a letter, or swaps two neighbours as in `vaule`. It
+    // changes the length by at most one, so the lengths rule out most names cheaply.
     name.len().abs_diff(field.len()) <= tolerated_edits
-        && edit_distance(name.as_bytes(), field.as_bytes()) <= tolerated_edits
-}
-
-/// How many bytes must be inserted, deleted, replaced or swapped with a neighbour to turn one text
-/// into the other: 1 for `vaule` and `value`. This is the optimal string alignment distance. Its
-/// cost is the product of the two lengths.
-fn edit_distance(one: &[u8], other: &[u8]) -> usize {
-    // Entry `j` of row `i` is the distance between `one[..i]` and `other[..j]`.
-    let mut two_rows_up: Vec<usize> = Vec::new();
-    let mut row_above: Vec<usize> = (0..=other.len()).collect();
-    for i in 1..=one.len() {
-        // Entry 0 is `i`, since `i` deletions leave the empty text. The others are set below.
-        let mut row = vec![i; other.len() + 1];
-        for j in 1..=other.len() {
-            let by_deletion = row_above[j] + 1;
-            let by_insertion = row[j - 1] + 1;
-            let by_replacement = row_above[j - 1] + usize::from(one[i - 1] != other[j - 1]);
-            row[j] = by_deletion.min(by_insertion).min(by_replacement);
-            // The last two bytes of the prefixes are the same, in opposite order. That is one edit
-            // more than the prefixes without those bytes need.
-            let is_swap =
-                i > 1 && j > 1 && one[i - 1] == other[j - 2] && one[i - 2] == other[j - 1];
-            if is_swap {
-                row[j] = row[j].min(two_rows_up[j - 2] + 1);
-            }
-        }
-        two_rows_up = std::mem::replace(&mut row_above, row);
-    }
-    row_above[other.len()]
+        && strsim::osa_distance(name, field) <= tolerated_edits
 }
 
 #[cfg(test)]
