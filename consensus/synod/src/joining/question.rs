@@ -150,4 +150,32 @@ mod tests {
         let outcome = fetch(&address, "/page", &PeerSecurity::default(), limit).await;
         assert!(matches!(outcome, Outcome::Unknown(_)), "{outcome:?}");
     }
+
+    /// A proxy without a backend closes at once. A member closes a handshake that has stalled.
+    #[cfg(feature = "tls")]
+    #[tokio::test]
+    async fn only_an_early_close_of_a_handshake_is_absence() {
+        let directory = tempfile::tempdir().unwrap();
+        let [certificate, key] = ["certificate", "key"].map(|name| directory.path().join(name));
+        let pair = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        std::fs::write(&certificate, pair.cert.pem()).unwrap();
+        std::fs::write(&key, pair.signing_key.serialize_pem()).unwrap();
+        let settings = synod_net::PeerTls::new(&certificate, &key, &certificate);
+        let security = PeerSecurity::dialling(&settings);
+
+        let outcome = async |close_after: Duration, limit: Duration| {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let url = format!("https://{}", listener.local_addr().unwrap());
+            tokio::spawn(async move {
+                let _open = listener.accept().await.unwrap();
+                tokio::time::sleep(close_after).await;
+            });
+            fetch(&Address::parse("peer", &url).unwrap(), "/page", &security, limit).await
+        };
+        let early = outcome(Duration::ZERO, QUESTION_STEP_MAX).await;
+        assert!(matches!(early, Outcome::Absent(_)), "{early:?}");
+        let limit = Duration::from_secs(1);
+        let late = outcome(limit * 2 / 3, limit).await;
+        assert!(matches!(late, Outcome::Unknown(_)), "{late:?}");
+    }
 }
