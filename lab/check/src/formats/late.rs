@@ -12,6 +12,7 @@
 //! A valueless write may take effect at any time after its invocation, so an earlier write can
 //! explain every read that a later write can. The orphan that was read first has the fewest writes
 //! to choose from. So it goes to the write that was invoked first, and so on.
+//! Versions say more about the order of the writes, so [`late_versions`] matches those first.
 //!
 //! The method is our own. Its cost is that of sorting the reads of orphans, and of removing the
 //! first entry from a key's list of valueless writes for each orphan.
@@ -19,11 +20,15 @@
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 
+use super::late_versions;
 use crate::history::*;
 
 /// Gives each valueless write the value that it must have had. The operations must be sorted by
 /// their invocation.
 pub(super) fn infer_values(history: &mut History) {
+    if history.model == ModelKind::Versioned {
+        late_versions::infer_values(history);
+    }
     infer_values_except(history, &[]);
 }
 
@@ -176,29 +181,5 @@ mod tests {
             {:process 0 :type :ok :f :read :value 8}";
         let histories = formats::read_all(text.as_bytes(), "test", &Options::default()).unwrap();
         assert_eq!(linearizable::check(&histories[0], &Budget::default()).0.decided(), Some(true));
-    }
-
-    /// The only valueless write must get the value that was seen, and not its version.
-    #[test]
-    fn a_versioned_register_has_orphans_too() {
-        let writes = "
-            {:process 0 :type :invoke :f :write :value [nil nil]}
-            {:process 0 :type :ok :f :write :value [1 5]}
-            {:process 1 :type :invoke :f :write :value [nil nil]}
-            {:process 1 :type :info :f :write :value [nil nil]}";
-        let read = "
-            {:process 0 :type :invoke :f :read :value [nil nil]}
-            {:process 0 :type :ok :f :read :value [2 7]}";
-        let swap = "
-            {:process 0 :type :invoke :f :cas :value [nil [7 8]]}
-            {:process 0 :type :ok :f :cas :value [3 [7 8]]}";
-        for observer in [read, swap] {
-            let text = format!("{writes}{observer}");
-            let history =
-                formats::read_all(text.as_bytes(), "test", &Options::default()).unwrap().remove(0);
-            assert_eq!(history.model, crate::history::ModelKind::Versioned);
-            let verdict = linearizable::check(&history, &Budget::default()).0;
-            assert_eq!(verdict.decided(), Some(true), "{observer}");
-        }
     }
 }

@@ -54,6 +54,7 @@ mod initial;
 mod interpretation;
 mod jepsen_log;
 mod late;
+mod late_versions;
 mod lines;
 mod logs;
 mod options;

@@ -32,25 +32,13 @@ pub(super) enum RawValue {
     List(Box<[RawValue]>),
     /// The keys and values of a map, in the order of the input.
     Map(Box<[(RawValue, RawValue)]>),
-    /// The reads, writes and appends of a transaction. This variant and the next three never come
+    /// The reads, writes and appends of a transaction. This variant and the next two never come
     /// from `from_form`: `super::values` makes them if the operation leaves only one meaning.
     Accesses(Box<[Access]>),
-    /// Accesses of which at least one reads a set.
-    AccessesWithSets(Box<AccessesWithSets>),
     /// The accounts and the amount of a bank transfer.
     Transfer(Box<Transfer>),
     /// The sends and polls of an operation on a Kafka-style log.
     Steps(Box<[Step]>),
-}
-
-/// The accesses of a transaction that reads a set. An access can hold the set either as a list of
-/// members or as one value, and only the whole history shows which is meant.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) struct AccessesWithSets {
-    /// All accesses, with each set as a list.
-    pub(super) accesses: Box<[Access]>,
-    /// For each read of a set, its position in `accesses`, and the set as one value.
-    pub(super) sets: Vec<(usize, Value)>,
 }
 
 /// One step of an operation on a Kafka-style log, which the `Key` names. A *send* appends a
@@ -70,9 +58,10 @@ impl RawValue {
     /// Interns the scalars of a form. `text` is the text that the form was parsed from.
     pub(super) fn from_form(builder: &mut Builder, form: &Form<'_>, text: &str) -> RawValue {
         match &form.kind {
-            // A set's members are only compared, so even a nested collection is interned as one
-            // value.
-            Kind::Seq(members) if is_set(form, text) => {
+            // Sets and lists are both parsed as `Seq`. Only the text tells them apart: `form.at` is
+            // the form's offset in it, and for a set that is the brace of its `#{`. A set's members
+            // are only compared, so even a nested collection is interned as one value.
+            Kind::Seq(members) if text.as_bytes().get(form.at as usize) == Some(&b'{') => {
                 let intern =
                     |member| RawValue::from_form(builder, member, text).into_value(builder);
                 RawValue::Set(members.iter().map(intern).collect())
@@ -179,7 +168,6 @@ impl RawValue {
             RawValue::One(_)
             | RawValue::Map(_)
             | RawValue::Accesses(_)
-            | RawValue::AccessesWithSets(_)
             | RawValue::Transfer(_)
             | RawValue::Steps(_) => None,
         }
@@ -220,18 +208,11 @@ impl RawValue {
                 format!("{{{}}}", texts.join(", "))
             }
             // These describe whole operations. No store holds them, so any text will do.
-            RawValue::Accesses(_)
-            | RawValue::AccessesWithSets(_)
-            | RawValue::Transfer(_)
-            | RawValue::Steps(_) => "an operation".into(),
+            RawValue::Accesses(_) | RawValue::Transfer(_) | RawValue::Steps(_) => {
+                "an operation".into()
+            }
         }
     }
-}
-
-/// Whether a form is a set. Sets and lists are both parsed as `Seq`, and only the text tells them
-/// apart: `form.at` is the form's offset in it, and for a set that is the brace of its `#{`.
-pub(super) fn is_set(form: &Form<'_>, text: &str) -> bool {
-    matches!(form.kind, Kind::Seq(_)) && text.as_bytes().get(form.at as usize) == Some(&b'{')
 }
 
 /// A scalar as a member of a collection. Texts get quotes, or `["1"]` would equal `[1]`.

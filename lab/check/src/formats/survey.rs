@@ -66,7 +66,6 @@ impl<'a> View<'a> {
                 | RawValue::Values(_)
                 | RawValue::List(_)
                 | RawValue::Accesses(_)
-                | RawValue::AccessesWithSets(_)
                 | RawValue::Steps(_),
             ) => ValueType::List,
             View::Raw(RawValue::Set(_)) => ValueType::Set,
@@ -84,7 +83,7 @@ impl<'a> View<'a> {
     /// Whether this is a list of accesses, as the value of a transaction is.
     fn is_accesses(self, history: &History) -> bool {
         match self {
-            View::Raw(RawValue::Accesses(_) | RawValue::AccessesWithSets(_)) => true,
+            View::Raw(RawValue::Accesses(_)) => true,
             View::Raw(RawValue::List(list)) => list.iter().all(|member| is_access(history, member)),
             _ => false,
         }

@@ -42,7 +42,10 @@ pub(super) fn parse(
         return Ok(RawValue::Steps(logs::parse_steps(builder, value, text)?));
     }
     match function {
-        Function::Txn => accesses::from_form(builder, survey, mapping, value, text),
+        Function::Txn => {
+            let accesses = accesses::from_form(builder, survey, mapping, value, text)?;
+            Ok(RawValue::Accesses(accesses))
+        }
         Function::Transfer => Ok(RawValue::Transfer(Box::new(transfer(builder, value)?))),
         // Whether a compare-and-set is `[expected new]` or `[key [expected new]]` is not yet known.
         // Both have two members, so any other value can be refused now, with its column.
