@@ -8,8 +8,9 @@
 //!
 //! The value of a `:txn` can only be a list of accesses, so it is parsed at once. One question
 //! stays open until the model is known: `[:r x [1]]` may have read a list with one appended
-//! element, or a register whose value is `[1]`. It is parsed as a list, and `lists_to_values`
-//! corrects that in a history of registers.
+//! element, or a register whose value is `[1]`. It is parsed as a list, and so is a set.
+//! `lists_to_values` corrects that in a history of registers, and `restore_registers` in a history
+//! that has lists too.
 //!
 //! `[:r x nil]` is ambiguous too. In an invocation, nil is a placeholder for the result. In a
 //! reply, it is the result: an unwritten register or an empty list. It is parsed as `Read(None)`,
@@ -18,15 +19,22 @@
 //! A *raw* value was parsed without knowing what it means, and keeps the structure of its text. To
 //! *intern* a key or a value is to store it in a table of the history, which gives it a number.
 
+use foldhash::fast::FixedState;
+use hashbrown::HashSet;
+
 use super::error::Expected;
 use super::form::{Form, Kind, Malformed, datum};
 use super::function::Mapping;
-use super::raw::{AccessesWithSets, RawValue, is_set};
+use super::raw::{RawValue, is_set};
 use super::survey::Survey;
 use crate::builder::Builder;
 use crate::history::*;
 
 const EXPECTED: &str = "accesses [[f key value] ..], with f one of r, w, append";
+
+/// The key and the members of each read of a set. An access can hold the members only as a list.
+/// If the key turns out to be a register, the read of `#{2 1}` must match the write of `#{1 2}`.
+pub(super) type SetReads = HashSet<(Key, Box<[Value]>), FixedState>;
 
 /// Parses the value of a transaction, and notes the kinds of its accesses in the survey. `text` is
 /// the text that `value` was parsed from.
@@ -36,25 +44,9 @@ pub(super) fn from_form(
     mapping: &Mapping,
     value: &Form<'_>,
     text: &str,
-) -> Result<RawValue, Malformed> {
+) -> Result<Box<[Access]>, Malformed> {
     let forms = value.seq().ok_or_else(|| value.expected(EXPECTED))?;
-    let mut accesses = Vec::with_capacity(forms.len());
-    let mut sets = Vec::new();
-    for form in forms {
-        let access = access_from_form(builder, survey, mapping, form, text)?;
-        if let (AccessKind::ReadList(_), Some([_, _, read])) = (&access.kind, form.seq())
-            && is_set(read, text)
-        {
-            let set = RawValue::from_form(builder, read, text).into_value(builder);
-            sets.push((accesses.len(), set));
-        }
-        accesses.push(access);
-    }
-    let accesses = accesses.into_boxed_slice();
-    if sets.is_empty() {
-        return Ok(RawValue::Accesses(accesses));
-    }
-    Ok(RawValue::AccessesWithSets(Box::new(AccessesWithSets { accesses, sets })))
+    forms.iter().map(|form| access_from_form(builder, survey, mapping, form, text)).collect()
 }
 
 /// Parses `[f key value]`, or `[r key]`, which means the same as `[r key nil]`.
@@ -85,7 +77,11 @@ fn access_from_form(
         // A set is parsed as a list too, because the model is not known yet.
         (Some("r" | "read"), Kind::Seq(members)) => {
             survey.has_txn_list_reads = true;
-            AccessKind::ReadList(Some(members.iter().map(intern).collect()))
+            let members: Box<[Value]> = members.iter().map(intern).collect();
+            if is_set(value, text) {
+                survey.set_reads.insert((key, members.clone()));
+            }
+            AccessKind::ReadList(Some(members))
         }
         (Some("r" | "read"), _) => AccessKind::Read(Some(intern(value))),
         (Some("w" | "write"), _) => {
@@ -142,29 +138,20 @@ fn access_from_raw(builder: &mut Builder, access: RawValue) -> Result<Access, Ex
     Ok(Access { key, kind })
 }
 
-/// Turns each set that was read into a single value, for a history that has registers. As a list,
-/// the read of `#{2 1}` would not match the write of `#{1 2}`.
-pub(super) fn sets_to_values(with_sets: AccessesWithSets) -> Box<[Access]> {
-    let AccessesWithSets { mut accesses, sets } = with_sets;
-    for (position, set) in sets {
-        accesses[position].kind = AccessKind::Read(Some(set));
-    }
-    accesses
-}
-
 /// Turns each list that was read into a single value, for a history of registers.
-pub(super) fn lists_to_values(builder: &mut Builder, accesses: &mut [Access]) {
+pub(super) fn lists_to_values(builder: &mut Builder, accesses: &mut [Access], sets: &SetReads) {
     for access in accesses {
-        list_to_value(builder, access);
+        if let AccessKind::ReadList(Some(members)) = &mut access.kind {
+            let collection = collection(access.key, std::mem::take(members), sets);
+            access.kind = AccessKind::Read(Some(collection.into_value(builder)));
+        }
     }
 }
 
-/// Gives the read of a list the same value that a write of that list has.
-fn list_to_value(builder: &mut Builder, access: &mut Access) {
-    if let AccessKind::ReadList(Some(members)) = &mut access.kind {
-        let list = RawValue::Values(std::mem::take(members));
-        access.kind = AccessKind::Read(Some(list.into_value(builder)));
-    }
+/// The set or the list that was read from `key`, as a write of it is parsed.
+fn collection(key: Key, members: Box<[Value]>, sets: &SetReads) -> RawValue {
+    let read = (key, members);
+    if sets.contains(&read) { RawValue::Set(read.1) } else { RawValue::Values(read.1) }
 }
 
 /// Gives the reads of nil in a reply their result: nil for a register, no elements for a list.
@@ -187,7 +174,7 @@ pub(super) fn resolve_nil_reads(accesses: &mut [Access], model: ModelKind) {
 /// A history with the model `ListAppend` may have registers too: keys that are written, and never
 /// appended to. Only the whole history shows which keys those are. `resolve_nil_reads` sees one
 /// reply at a time, so it has made an empty list of every read of nil.
-pub(super) fn restore_registers(builder: &mut Builder) {
+pub(super) fn restore_registers(builder: &mut Builder, sets: &SetReads) {
     let history = builder.history_mut();
     let mut is_written = vec![false; history.keys.len()];
     let mut is_appended_to = vec![false; history.keys.len()];
@@ -208,13 +195,12 @@ pub(super) fn restore_registers(builder: &mut Builder) {
         for access in accesses {
             let key = access.key.0 as usize;
             let is_register = is_written[key] && !is_appended_to[key];
-            if !is_register {
-                continue;
-            }
-            if matches!(&access.kind, AccessKind::ReadList(Some(list)) if list.is_empty()) {
-                access.kind = AccessKind::Read(Some(Value::NIL));
-            } else {
-                list_to_value(builder, access);
+            if is_register && let AccessKind::ReadList(Some(members)) = &mut access.kind {
+                let value = match collection(access.key, std::mem::take(members), sets) {
+                    RawValue::Values(list) if list.is_empty() => Value::NIL,
+                    collection => collection.into_value(builder),
+                };
+                access.kind = AccessKind::Read(Some(value));
             }
         }
     }
@@ -332,5 +318,23 @@ mod tests {
                 assert_eq!(wrote == saw, is_same, "{text}");
             }
         }
+    }
+
+    /// Only the key's own writes decide whether a set is a value or the elements of a list.
+    #[test]
+    fn a_set_is_read_as_its_key_requires() {
+        let text = "
+            {:process 0 :type :invoke :f :write :key :z :value #{1 2}}
+            {:process 0 :type :ok :f :write :key :z :value #{1 2}}
+            {:process 0 :type :invoke :f :txn :value [[:append :x 1] [:w :y 1]]}
+            {:process 0 :type :ok :f :txn :value [[:append :x 1] [:w :y 1]]}
+            {:process 0 :type :invoke :f :txn :value [[:r :x nil] [:r :z nil]]}
+            {:process 0 :type :ok :f :txn :value [[:r :x #{1}] [:r :z #{2 1}]]}
+            {:process 0 :type :invoke :f :read :key :z :value nil}
+            {:process 0 :type :ok :f :read :key :z :value #{1 2}}";
+        let history =
+            formats::read_all(text.as_bytes(), "mixed", &Options::default()).unwrap().remove(0);
+        let verdict = crate::linearizable::check(&history, &crate::budget::Budget::default()).0;
+        assert_eq!(verdict.decided(), Some(true));
     }
 }

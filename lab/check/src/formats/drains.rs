@@ -16,16 +16,18 @@ use hashbrown::{HashMap, HashSet};
 
 use crate::history::{Call, History, Key, Operation, Outcome, Process, Reply, Time, Value};
 
-/// Repeats each drain of unknown outcome once for every element that it can have taken.
-/// A drain has already been stored as one `Call::Dequeue`, so `drains` tells it from a plain
-/// dequeue, by its process and the time of its invocation. Its line would not do, because a whole
-/// history may be written on one line.
-pub(super) fn expand_unanswered(history: &mut History, drains: &[(Process, Time)]) {
-    let drains: HashSet<(Process, Time), FixedState> = drains.iter().copied().collect();
+/// What distinguishes a drain from the other operations: its process, the time of its invocation,
+/// and its line. The line alone is not enough, because a whole history may be written on one.
+pub(super) type DrainId = (Process, Time, u32);
+
+/// Repeats each drain of unknown outcome once for every element that it can have taken. A drain has
+/// already been stored as one `Call::Dequeue`, so `drains` must list them.
+pub(super) fn expand_unanswered(history: &mut History, drains: &[DrainId]) {
+    let drains: HashSet<DrainId, FixedState> = drains.iter().copied().collect();
     let is_unanswered_drain = |operation: &Operation| {
         operation.is_unknown()
             && operation.call == Call::Dequeue
-            && drains.contains(&(operation.process, operation.invoked))
+            && drains.contains(&(operation.process, operation.invoked, operation.line))
     };
     // Most histories have no such drain, and need not be copied.
     if !history.operations.iter().any(is_unanswered_drain) {

@@ -215,7 +215,7 @@ fn is_typing_error(name: &str, field: &str) -> bool {
     };
     // An edit inserts, deletes or replaces a letter, or swaps two neighbours as in `vaule`. It
     // changes the length by at most one, so the lengths rule out most names cheaply.
-    name.len().abs_diff(field.len()) <= tolerated_edits
+    name.chars().count().abs_diff(field.len()) <= tolerated_edits
         && strsim::osa_distance(name, field) <= tolerated_edits
 }
 

@@ -38,15 +38,14 @@ pub(super) struct Interpretation {
     is_keyed: bool,
     /// Whether reads and writes have lists of accesses as their values, as transactions do.
     values_are_accesses: bool,
-    /// Whether transactions access registers, alone or beside lists.
-    has_registers: bool,
+    set_reads: accesses::SetReads,
     /// A cache for keyed histories: the key with the same name as a value, by the value's number.
     key_by_value: Vec<Option<Key>>,
 }
 
 impl Interpretation {
     pub(super) fn new(
-        survey: &Survey,
+        survey: Survey,
         declared_model: Option<ModelKind>,
         keys: Keys,
     ) -> Interpretation {
@@ -76,7 +75,7 @@ impl Interpretation {
             // If a model without transactions is declared, `[[:r x 1]]` is a value like any other.
             values_are_accesses: survey.values_are_accesses(keys)
                 && declared_model.is_none_or(has_accesses),
-            has_registers: model == ModelKind::TxnRegister || survey.has_txn_writes,
+            set_reads: survey.set_reads,
             key_by_value: Vec::new(),
         }
     }
@@ -243,25 +242,17 @@ impl Interpretation {
     /// The accesses of an operation in a model of transactions. A plain read, write or append of
     /// `key` becomes a transaction of one access.
     fn accesses_of(
-        &self,
+        &mut self,
         builder: &mut Builder,
         function: Function,
         key: Key,
         raw: RawValue,
     ) -> Result<Box<[Access]>, Expected> {
-        let raw = match raw {
-            // Appends have an order, so a set is a register's value if the history has registers.
-            RawValue::AccessesWithSets(with_sets) if self.has_registers => {
-                RawValue::Accesses(accesses::sets_to_values(*with_sets))
-            }
-            RawValue::AccessesWithSets(with_sets) => RawValue::Accesses(with_sets.accesses),
-            other => other,
-        };
         if let RawValue::Accesses(mut accesses) = raw {
             // The parser took `[:r x [1]]` for the read of a list. Here `[1]` is a register's
             // value.
             if self.model == ModelKind::TxnRegister {
-                accesses::lists_to_values(builder, &mut accesses);
+                accesses::lists_to_values(builder, &mut accesses, &self.set_reads);
             }
             return Ok(accesses);
         }
@@ -278,6 +269,9 @@ impl Interpretation {
             (Function::Read, RawValue::Nothing) if has_lists => AccessKind::ReadList(None),
             (Function::Read, RawValue::Nothing) => AccessKind::Read(None),
             (Function::Read, raw) if has_lists => {
+                if let RawValue::Set(members) = &raw {
+                    self.set_reads.insert((key, members.clone()));
+                }
                 let elements = raw.into_members(builder).ok_or("the elements of a list")?;
                 AccessKind::ReadList(Some(elements))
             }
@@ -313,7 +307,7 @@ impl Interpretation {
 
     /// The accesses of a completed transaction, with the results of its reads.
     fn completed_accesses(
-        &self,
+        &mut self,
         builder: &mut Builder,
         function: Function,
         called: &[Access],
@@ -412,7 +406,7 @@ impl Interpretation {
         }
         // A history of lists may have registers too, whose reads were taken for reads of lists.
         if self.model == ModelKind::ListAppend {
-            accesses::restore_registers(&mut builder);
+            accesses::restore_registers(&mut builder, &self.set_reads);
         }
         match &mut self.workload {
             Workload::Log(log) => {

@@ -351,14 +351,14 @@ impl<'a> LineBuffer<'a> {
         let model = plan.options.model.or(self.declared_model);
         // `Keys::One` means that a pair `[a b]` is a value like any other, and not `[key value]`.
         // In this format, the key has a field of its own.
-        let mut interpretation = Interpretation::new(&self.survey, model, Keys::One);
+        let mut interpretation = Interpretation::new(self.survey, model, Keys::One);
         let mut unanswered_drains = Vec::new();
         for operation in self.pending.into_items() {
             let CommonFields { process, invoked, line, .. } = operation.common;
             // A drain takes all elements of a queue. If it got no reply, only the whole history
             // shows how many it may have taken, so `drains` expands it at the end.
             if operation.function == Function::Drain && operation.common.status == Status::Info {
-                unanswered_drains.push((process, invoked));
+                unanswered_drains.push((process, invoked, line));
             }
             convert(&mut self.builder, &mut interpretation, operation).map_err(|expected| {
                 ImportError::new(plan.format, Place::start_of(line), expected)

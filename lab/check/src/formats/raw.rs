@@ -58,10 +58,9 @@ impl RawValue {
     /// Interns the scalars of a form. `text` is the text that the form was parsed from.
     pub(super) fn from_form(builder: &mut Builder, form: &Form<'_>, text: &str) -> RawValue {
         match &form.kind {
-            // Sets and lists are both parsed as `Seq`. Only the text tells them apart: `form.at` is
-            // the form's offset in it, and for a set that is the brace of its `#{`. A set's members
-            // are only compared, so even a nested collection is interned as one value.
-            Kind::Seq(members) if text.as_bytes().get(form.at as usize) == Some(&b'{') => {
+            // A set's members are only compared, so even a nested collection is interned as one
+            // value.
+            Kind::Seq(members) if is_set(form, text) => {
                 let intern =
                     |member| RawValue::from_form(builder, member, text).into_value(builder);
                 RawValue::Set(members.iter().map(intern).collect())
@@ -213,6 +212,12 @@ impl RawValue {
             }
         }
     }
+}
+
+/// Whether a `Seq` is a set. Sets and lists are both parsed as that, and only the text tells them
+/// apart: `form.at` is the form's offset in it, and for a set that is the brace of its `#{`.
+pub(super) fn is_set(form: &Form<'_>, text: &str) -> bool {
+    text.as_bytes().get(form.at as usize) == Some(&b'{')
 }
 
 /// A scalar as a member of a collection. Texts get quotes, or `["1"]` would equal `[1]`.

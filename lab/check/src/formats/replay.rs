@@ -89,9 +89,8 @@ pub(super) struct Replay {
     has_late_values: bool,
     /// The values in the completions of writes, where they differ from the values in the calls.
     stamps: Stamps,
-    /// The process and the invocation time of each drain, which in the history looks like any other
-    /// dequeue.
-    drains: Vec<(Process, Time)>,
+    /// The drains, which in the history look like any other dequeue.
+    drains: Vec<drains::DrainId>,
     /// The invocation times of the final reads.
     final_reads: Vec<Time>,
 }
@@ -135,7 +134,7 @@ impl Replay {
             self.final_reads.push(time);
         }
         if function == Function::Drain {
-            self.drains.push((process, time));
+            self.drains.push((process, time, line));
         }
         Ok(())
     }
@@ -225,7 +224,7 @@ impl Replay {
             }
             EventType::Fail => operation.outcome = Outcome::Failed,
             EventType::Info if function == Function::Drain => {
-                self.drains.push((operation.process, operation.invoked));
+                self.drains.push((operation.process, operation.invoked, line));
             }
             // `Invoke` cannot occur: if the history had any invocation, the script would pass all
             // its events to `add_event`.

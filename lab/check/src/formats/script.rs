@@ -185,7 +185,7 @@ impl Script {
         copy.keys = original.keys.clone();
         copy.values = original.values.clone();
         copy.processes = original.processes.clone();
-        Script { builder, events: self.events.clone(), ..*self }
+        Script { builder, events: self.events.clone(), survey: self.survey.clone(), ..*self }
     }
 
     fn replay(mut self, keys: Keys, plan: &ReadPlan<'_>) -> Result<Recording, ImportError> {
@@ -198,7 +198,7 @@ impl Script {
             // Completions alone give an order within each process, but none between processes.
             self.builder.history_mut().clock = Clock::PerProcess;
         }
-        let interpretation = Interpretation::new(&self.survey, plan.options.model, keys);
+        let interpretation = Interpretation::new(self.survey, plan.options.model, keys);
         let mut replay = Replay::new(self.builder, interpretation);
         for (position, event) in self.events.into_items().enumerate() {
             let place = Place::start_of(event.line);

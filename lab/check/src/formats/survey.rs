@@ -15,6 +15,7 @@
 //! A *raw* value still has the structure of its text. An *access* is one read, write or append
 //! inside a transaction, such as `[:r x 1]`.
 
+use super::accesses::SetReads;
 use super::function::Function;
 use super::options::Keys;
 use super::raw::RawValue;
@@ -189,7 +190,7 @@ impl Shapes {
 }
 
 /// What the operations so far show about their history.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Survey {
     /// The functions that occur, with one bit for each.
     functions: u32,
@@ -213,6 +214,8 @@ pub(super) struct Survey {
     pub(super) has_txn_appends: bool,
     /// Some transaction reads a list.
     pub(super) has_txn_list_reads: bool,
+    /// Those of the lists that were sets in the input.
+    pub(super) set_reads: SetReads,
     /// Some transaction writes a register.
     pub(super) has_txn_writes: bool,
     /// Some operation sends to or polls a Kafka-style log.
