@@ -11,12 +11,15 @@
 
 use std::collections::BTreeSet;
 
+use super::drains::{self, DrainedQueue};
 use super::gaps::attached_leases;
 use super::search::{Entry, Search, search};
 use crate::budget::Budget;
 use crate::etcd::Request;
 use crate::explain::{sentence, words};
-use crate::history::{Call, Datum, History, Key, ModelKind, NEVER, Outcome, Reply, is_local};
+use crate::history::{
+    Call, Datum, History, Key, ModelKind, NEVER, Operation, Outcome, Reply, is_local,
+};
 use crate::model::store::{Names, Origin, StoreModel};
 use crate::model::{
     Bag, Bank, Counter, KeyValue, Model, Mutex, PriorityQueue, Queue, Register, Set, Stack,
@@ -40,7 +43,7 @@ pub fn search_part(history: &History, part: &[u32], budget: &Budget<'_>) -> Verd
             run(history, part, &Counter { initial }, budget)
         }
         ModelKind::Versioned => run(history, part, &Versioned { history }, budget),
-        ModelKind::Queue => run(history, part, &Queue, budget),
+        ModelKind::Queue => search_queue(history, part, budget),
         ModelKind::Bag => run(history, part, &Bag, budget),
         ModelKind::Stack => run(history, part, &Stack, budget),
         ModelKind::PriorityQueue => run(history, part, &PriorityQueue::new(history), budget),
@@ -55,6 +58,27 @@ pub fn search_part(history: &History, part: &[u32], budget: &Budget<'_>) -> Verd
         },
         ModelKind::Etcd => search_store(history, part, budget),
     }
+}
+
+/// Searches the operations of a queue, and keeps the order within each of its [`drains`].
+fn search_queue(history: &History, part: &[u32], budget: &Budget<'_>) -> Verdict {
+    let operation = |position: u32| &history.operations[position as usize];
+    let mut effective = part.to_vec();
+    effective.retain(|&position| operation(position).outcome != Outcome::Failed);
+    let Some(turns) = drains::turns(history, &effective) else {
+        return run(history, part, &Queue, budget);
+    };
+    let mut calls = Vec::with_capacity(effective.len());
+    for (&position, turn) in effective.iter().zip(turns) {
+        calls.push((operation(position).call.clone(), turn));
+    }
+    let mut entries = Vec::with_capacity(effective.len());
+    for (&position, call) in effective.iter().zip(&calls) {
+        let Operation { invoked, completed, .. } = *operation(position);
+        entries.push(Entry { call, reply: operation(position).reply(), invoked, completed });
+    }
+    let positions: Vec<Option<u32>> = effective.into_iter().map(Some).collect();
+    verdict_of(search(&DrainedQueue, &entries, budget), history, part, &positions)
 }
 
 /// Searches a history of etcd's store whose replies lack revisions.

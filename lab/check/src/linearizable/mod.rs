@@ -30,6 +30,7 @@ mod append_texts;
 pub mod blocks;
 mod configuration;
 mod dependencies;
+mod drains;
 mod elements;
 mod entry;
 mod evidence;
