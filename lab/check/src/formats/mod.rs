@@ -67,6 +67,7 @@ mod robustness;
 mod script;
 mod sessions;
 pub mod split;
+mod stamp_field;
 mod stamped;
 mod survey;
 mod textbook;

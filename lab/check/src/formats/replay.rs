@@ -240,7 +240,7 @@ impl Replay {
             // A write that never completed may be the source of a stamped value that was read. The
             // history has such a write only once its call is closed, with an unknown outcome.
             self.builder.close_open_calls();
-            stamped::reconcile(self.builder.history_mut(), &self.stamps);
+            stamped::reconcile(&mut self.builder, &self.stamps);
         }
         // `None`: events cannot declare an initial value.
         let mut recording = self.interpretation.finish(self.builder, plan, None);
