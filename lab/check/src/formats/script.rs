@@ -10,6 +10,8 @@
 //! accepted if their verdicts agree. Otherwise the user must choose, because a guess could give the
 //! wrong verdict. The user must also choose if the input is too long to be checked twice.
 
+use std::collections::BTreeSet;
+
 use super::chunked::Chunked;
 use super::error::{ImportError, Place};
 use super::form::{Form, Malformed};
@@ -36,6 +38,9 @@ const COMPARISON_STEPS: u64 = 1_000_000;
 const EXPECTED_KEYS_OPTION: &str = "the meaning of a pair [a b], because the verdict depends on \
     it: with --keys each it is the value b of key a, with --keys one it is a value";
 
+const KEYS_ONLY_IN_PART: &str = "some reads are invoked with [key nil], but other operations have \
+    no [key value], so each pair was read as one value";
+
 /// All events of a history so far.
 pub(super) struct Script {
     /// Interns the events' keys, values and processes. It gets no operations before the replay.
@@ -48,6 +53,8 @@ pub(super) struct Script {
     has_invocations: bool,
     /// Whether the last *anonymous* event, which is one that names no process, was an invocation.
     has_open_anonymous_call: bool,
+    /// The processes whose open call is a write of nil.
+    writers_of_nil: BTreeSet<Option<Process>>,
 }
 
 impl Script {
@@ -59,6 +66,7 @@ impl Script {
             event_count: 0,
             has_invocations: false,
             has_open_anonymous_call: false,
+            writers_of_nil: BTreeSet::new(),
         }
     }
 
@@ -100,6 +108,28 @@ impl Script {
             event.process = Some(self.anonymous_process(event.event_type)?);
         }
         self.survey.has_key_field |= event.key.is_some();
+        self.survey_event(&event);
+        self.events.push(event);
+        self.event_count += 1;
+        Ok(())
+    }
+
+    /// Shows an event to the survey.
+    ///
+    /// A client that fails before it has chosen a key and a value records a write of nil. That must
+    /// not change the meaning of all other values. So such a call counts only once it has succeeded.
+    fn survey_event(&mut self, event: &Event) {
+        let history = self.builder.history_mut();
+        if event.function == Function::Write {
+            if event.event_type == EventType::Invoke && event.value.is_nil() {
+                self.writers_of_nil.insert(event.process);
+                self.survey.note_function(Function::Write);
+                return;
+            }
+            if self.writers_of_nil.remove(&event.process) && event.event_type == EventType::Ok {
+                self.survey.note(history, Stage::Invocation, Function::Write, &RawValue::Nothing);
+            }
+        }
         // The stage tells the survey whether the value is an argument, a result or both.
         let stage = match event.event_type {
             EventType::Invoke => Some(Stage::Invocation),
@@ -111,11 +141,8 @@ impl Script {
             EventType::Fail | EventType::Info => None,
         };
         if let Some(stage) = stage {
-            self.survey.note(self.builder.history_mut(), stage, event.function, &event.value);
+            self.survey.note(history, stage, event.function, &event.value);
         }
-        self.events.push(event);
-        self.event_count += 1;
-        Ok(())
     }
 
     /// Chooses a process for an event that names none.
@@ -134,7 +161,11 @@ impl Script {
     }
 
     /// Builds the history.
-    pub(super) fn finish(self, plan: &ReadPlan<'_>) -> Result<Recording, ImportError> {
+    pub(super) fn finish(mut self, plan: &ReadPlan<'_>) -> Result<Recording, ImportError> {
+        if plan.keys.is_none() && self.survey.has_keys_only_in_part() {
+            // The argument 0 means that the warning names no line of the input.
+            self.builder.warn(WarningKind::Assumption, 0, || KEYS_ONLY_IN_PART.into());
+        }
         // The user's choice takes precedence over the survey. `None` means that both meanings fit.
         let keys = match plan.keys.or_else(|| self.survey.keys()) {
             // If the key has a field of its own, it is not also in the value, whatever was chosen.
@@ -185,7 +216,8 @@ impl Script {
         copy.keys = original.keys.clone();
         copy.values = original.values.clone();
         copy.processes = original.processes.clone();
-        Script { builder, events: self.events.clone(), survey: self.survey.clone(), ..*self }
+        let (events, survey) = (self.events.clone(), self.survey.clone());
+        Script { builder, events, survey, writers_of_nil: BTreeSet::new(), ..*self }
     }
 
     fn replay(mut self, keys: Keys, plan: &ReadPlan<'_>) -> Result<Recording, ImportError> {
@@ -219,4 +251,39 @@ fn verdicts(history: &History) -> Vec<Option<bool>> {
     let budget = Budget { steps_max: COMPARISON_STEPS, ..Budget::default() };
     let report = ladder::check(history, &budget);
     report.findings.iter().map(|finding| finding.verdict.decided()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::formats::{Options, read_all};
+
+    /// Writes `argument`, writes nil with the outcome `end`, and reads `result`.
+    fn with_write_of_nil([argument, end, question, result]: [&str; 4]) -> History {
+        let text = format!(
+            "{{:process 0 :type :invoke :f :write :value {argument}}}
+             {{:process 0 :type :ok :f :write :value {result}}}
+             {{:process 1 :type :invoke :f :write :value nil}}
+             {{:process 1 :type :{end} :f :write :value nil}}
+             {{:process 0 :type :invoke :f :read :value {question}}}
+             {{:process 0 :type :ok :f :read :value {result}}}"
+        );
+        read_all(text.as_bytes(), "test", &Options::default()).unwrap().remove(0)
+    }
+
+    #[test]
+    fn an_unsuccessful_write_of_nil_keeps_keys_and_versions() {
+        for end in ["fail", "info"] {
+            let keyed = with_write_of_nil(["[:x 1]", end, "[:x nil]", "[:x 1]"]);
+            assert_eq!(keyed.key(keyed.operations[2].key).to_string(), "x");
+            let versioned = with_write_of_nil(["[nil 7]", end, "[nil nil]", "[1 7]"]);
+            assert_eq!(versioned.model, ModelKind::Versioned);
+        }
+    }
+
+    #[test]
+    fn keys_that_some_operations_lack_get_a_warning() {
+        let history = with_write_of_nil(["[:x 1]", "ok", "[:x nil]", "[:x 1]"]);
+        assert!(history.warnings.iter().any(|warning| warning.message == KEYS_ONLY_IN_PART));
+    }
 }

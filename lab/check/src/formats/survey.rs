@@ -204,6 +204,8 @@ pub(super) struct Survey {
     rules_out_keys: bool,
     /// A function without an argument, such as a read, was invoked with a pair.
     has_pair_without_argument: bool,
+    /// A read was invoked with `[key nil]`, even if other values rule keys out.
+    has_keyed_read: bool,
     /// Some pair has members of different types, as in `[:x 1]`. A nil does not count.
     has_mixed_pair: bool,
     /// Some pair has members of the same type, as in `[7 1]`.
@@ -236,7 +238,10 @@ impl Survey {
         function: Function,
         raw: &RawValue,
     ) {
-        self.functions |= bit_of(function);
+        self.note_function(function);
+        self.has_keyed_read |= stage == Stage::Invocation
+            && function == Function::Read
+            && matches!(raw, RawValue::Pair(key, Value::NIL) if *key != Value::NIL);
         // Transactions, transfers and operations on a log name their keys inside their values, and
         // an echo has no key. None of their values is `[key value]`.
         let is_never_keyed = self.has_log_operations
@@ -258,6 +263,11 @@ impl Survey {
         if may_be_keyed {
             self.note_as_keyed(history, stage, function, value);
         }
+    }
+
+    /// Notes the function of an event whose value shows nothing.
+    pub(super) fn note_function(&mut self, function: Function) {
+        self.functions |= bit_of(function);
     }
 
     /// Notes whether a value fits `[key value]`, and what its value then is.
@@ -320,6 +330,11 @@ impl Survey {
             return Some(Keys::Each);
         }
         None
+    }
+
+    /// Whether the reads suggest keys in the values, while other operations rule them out.
+    pub(super) fn has_keys_only_in_part(&self) -> bool {
+        self.has_keyed_read && self.rules_out_keys && !self.has_key_field
     }
 
     /// Whether the operations called read and write are really transactions, as in Jepsen's
