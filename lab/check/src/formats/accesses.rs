@@ -188,23 +188,65 @@ pub(super) fn restore_registers(builder: &mut Builder, sets: &SetReads) {
             }
         }
     }
+    // A history of lists alone is the common case, and needs no further pass.
+    let initial = history.initial;
+    if initial == Value::NIL && !is_written.contains(&true) {
+        return;
+    }
+    let empty_list = history.values.find(&Datum::text("[]")).map(Value);
     // The operations are taken out, because the builder interns values while they are changed.
     let mut operations = std::mem::take(&mut history.operations);
-    for operation in &mut operations {
-        let Outcome::Ok(Reply::Txn(accesses)) = &mut operation.outcome else { continue };
-        for access in accesses {
-            let key = access.key.0 as usize;
-            let is_register = is_written[key] && !is_appended_to[key];
-            if is_register && let AccessKind::ReadList(Some(members)) = &mut access.kind {
-                let value = match collection(access.key, std::mem::take(members), sets) {
+    if let Some(key) = (0..is_written.len()).find(|&key| is_written[key] && is_appended_to[key]) {
+        warn_of_mixed_key(builder, Key(key as u32));
+    }
+    for access in operations.iter_mut().flat_map(all_accesses) {
+        let key = access.key.0 as usize;
+        if is_appended_to[key] {
+            continue;
+        }
+        match &access.kind {
+            AccessKind::ReadList(Some(members)) => {
+                let value = match collection(access.key, members.clone(), sets) {
                     RawValue::Values(list) if list.is_empty() => Value::NIL,
                     collection => collection.into_value(builder),
                 };
-                access.kind = AccessKind::Read(Some(value));
+                // A key that nobody changes is a register if it holds the initial value.
+                if is_written[key] || (value == initial && value != Value::NIL) {
+                    access.kind = AccessKind::Read(Some(value));
+                }
             }
+            // The reads of this value become nil, and must still match their write.
+            AccessKind::Write(value) if Some(*value) == empty_list => {
+                access.kind = AccessKind::Write(Value::NIL);
+            }
+            _ => {}
         }
     }
     builder.history_mut().operations = operations;
+}
+
+/// The accesses of a transaction's call, and then those of its reply.
+fn all_accesses(operation: &mut Operation) -> impl Iterator<Item = &mut Access> {
+    let called = match &mut operation.call {
+        Call::Txn(accesses) => &mut accesses[..],
+        _ => &mut [],
+    };
+    let replied = match &mut operation.outcome {
+        Outcome::Ok(Reply::Txn(accesses)) => &mut accesses[..],
+        _ => &mut [],
+    };
+    called.iter_mut().chain(replied)
+}
+
+/// The models have no key that is both a register and a list, so a violation may be none.
+fn warn_of_mixed_key(builder: &mut Builder, key: Key) {
+    let name = builder.history_mut().key(key).to_string();
+    builder.warn(WarningKind::Assumption, 0, || {
+        format!(
+            "key {name} is both written and appended to; a write makes it a register, so a later \
+             append counts as a violation"
+        )
+    });
 }
 
 /// If every transaction has exactly one access, converts the history to plain reads and writes of
@@ -336,5 +378,37 @@ mod tests {
             formats::read_all(text.as_bytes(), "mixed", &Options::default()).unwrap().remove(0);
         let verdict = crate::linearizable::check(&history, &crate::budget::Budget::default()).0;
         assert_eq!(verdict.decided(), Some(true));
+    }
+
+    /// Runs the transactions in turn. Each appends to the list y too.
+    fn beside_appends(transactions: &[&str], options: &Options) -> crate::history::History {
+        let mut text = String::new();
+        for (element, access) in transactions.iter().enumerate() {
+            for event in ["invoke", "ok"] {
+                let value = format!("[{access} [:append :y {element}]]");
+                text += &format!("{{:process 0 :type :{event} :f :txn :value {value}}}\n");
+            }
+        }
+        formats::read_all(text.as_bytes(), "test", options).unwrap().remove(0)
+    }
+
+    #[test]
+    fn a_register_among_lists_may_be_emptied_or_start_with_a_list() {
+        let holds = |transactions: &[&str], options: &Options| {
+            let history = beside_appends(transactions, options);
+            crate::linearizable::check(&history, &Default::default()).0.decided()
+        };
+        let plain = Options::default();
+        assert_eq!(holds(&["[:w :x [1]]", "[:w :x []]", "[:r :x []]"], &plain), Some(true));
+        assert_eq!(holds(&["[:w :x []]", "[:w :x [1]]", "[:r :x []]"], &plain), Some(false));
+        let initial = Options { initial: Some(crate::history::Datum::text("[1 2]")), ..plain };
+        assert_eq!(holds(&["[:r :x [1 2]]"], &initial), Some(true));
+        assert_eq!(holds(&["[:r :x [1]]"], &initial), Some(false));
+    }
+
+    #[test]
+    fn a_key_that_is_written_and_appended_to_gets_a_warning() {
+        let history = beside_appends(&["[:w :y [1 2]]"], &Options::default());
+        assert!(history.warnings[0].message.starts_with("key y is both written and appended to"));
     }
 }
