@@ -393,14 +393,14 @@ fn warn_of_repeated_values(history: &mut History) {
         }
         let write = (operation.key, value);
         let hash = hasher.hash_one(write);
-        let is_repeated =
-            value == history.initial || written.find(hash, |known| *known == write).is_some();
-        if is_repeated {
+        let is_initial = value == history.initial;
+        if is_initial || written.find(hash, |known| *known == write).is_some() {
             let key = history.keys.get(operation.key.0);
             let value = history.values.get(value.0);
             warn(&mut history.warnings, WarningKind::ValueNotUnique, operation.line, || {
+                let how = if is_initial { "and is its initial value" } else { "more than once" };
                 format!(
-                    "{value} is written to {key} more than once, so a read of it does not say which write it saw"
+                    "{value} is written to {key} {how}, so a read of it does not say which write it saw"
                 )
             });
         } else {

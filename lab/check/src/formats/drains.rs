@@ -129,4 +129,12 @@ mod tests {
         assert_eq!(takes_of(":type :ok :value [1 2]"), ["1", "2", "nil"]);
         assert_eq!(takes_of(":type :info"), ["unknown", "unknown"]);
     }
+
+    #[test]
+    fn a_drain_of_a_set_gets_a_warning() {
+        let text =
+            "{:process 0 :type :invoke :f :drain} {:process 0 :type :ok :f :drain :value #{1 2}}";
+        let history = read_all(text.as_bytes(), "drain", &Options::default()).unwrap().remove(0);
+        assert!(history.warnings[0].message.starts_with("a drain returned a set"));
+    }
 }

@@ -372,8 +372,18 @@ impl Interpretation {
         builder: &mut Builder,
         raw: RawValue,
     ) -> Result<Box<[Value]>, Expected> {
-        let elements = self.strip_key(builder, raw)?.into_members(builder);
-        elements.ok_or_else(|| "a list of what was taken".into())
+        let elements = self.strip_key(builder, raw)?;
+        let has_no_order = matches!(&elements, RawValue::Set(members) if members.len() > 1);
+        if has_no_order && self.model == ModelKind::Queue {
+            builder.warn(WarningKind::Assumption, 0, || {
+                let unordered = ModelKind::Bag.name();
+                format!(
+                    "a drain returned a set, whose elements count as taken in the order of the \
+                     file; --model {unordered} checks no order"
+                )
+            });
+        }
+        elements.into_members(builder).ok_or_else(|| "a list of what was taken".into())
     }
 
     /// Builds the history, once the builder has all its operations. `declared_initial` is the

@@ -76,7 +76,10 @@ pub(super) fn read(
             Err(error) => return Err(error_at(line, error.valid_up_to(), NOT_UTF8)),
         };
         match Cells::find(text) {
-            Some(cells) => add_event(&mut script, plan.mapping, text, &cells, line)?,
+            Some(cells) => {
+                add_event(&mut script, plan.mapping, text, &cells, line)?;
+                warn_of_cut_result(&mut script.builder, plan.mapping, text, &cells, line);
+            }
             None => refuse_damaged_event(text, line)?,
         }
         if script.is_too_long() {
@@ -265,6 +268,30 @@ fn add_event(
     script.push(event).map_err(|expected| error_at(line, 0, expected))
 }
 
+/// Warns of a result that may be cut off. If a test is killed while it writes `:ok :read 12`, the
+/// rest `:ok :read 1` is still an event. A missing line end is the only sign of that, but editors
+/// save whole files so too. The line is therefore kept.
+fn warn_of_cut_result(
+    builder: &mut Builder,
+    mapping: &Mapping,
+    text: &str,
+    cells: &Cells,
+    line: u32,
+) {
+    if text.ends_with('\n') || cells.event_type != EventType::Ok {
+        return;
+    }
+    let name = &text[cells.function.start + 1..cells.function.end];
+    let has_result = mapping.function(name).is_ok_and(Function::has_no_argument);
+    // The parser notices a collection or a string without its end.
+    let is_closed = text.trim_end().ends_with([']', '}', ')', '"']);
+    if has_result && !is_closed {
+        builder.warn(WarningKind::Assumption, line, || {
+            "the last line has no line end; if the file was cut off, its result is wrong".into()
+        });
+    }
+}
+
 fn parse_value(
     script: &mut Script,
     mapping: &Mapping,
@@ -342,5 +369,18 @@ mod tests {
         let written = operations.iter().find_map(|operation| operation.value_written());
         let read = operations.iter().find_map(|operation| operation.value_read());
         assert_eq!(written.unwrap(), read.unwrap());
+    }
+
+    #[test]
+    fn a_result_that_may_be_cut_off_gets_a_warning() {
+        let warned_lines = |result: &str| -> Vec<u32> {
+            let text = format!("0 :invoke :read nil\n0 :ok :read {result}");
+            let histories = formats::read_all(text.as_bytes(), "test", &Options::default());
+            histories.unwrap()[0].warnings.iter().map(|warning| warning.line).collect()
+        };
+        assert_eq!(warned_lines("1"), [2]);
+        assert_eq!(warned_lines(""), [2]);
+        assert!(warned_lines("12\n").is_empty());
+        assert!(warned_lines("[1 2]").is_empty());
     }
 }
