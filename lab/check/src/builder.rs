@@ -32,6 +32,8 @@ pub struct Builder {
     /// Whether the input gave an ID to some operation. Only then are duplicate IDs looked for,
     /// because the builder's own numbers are distinct.
     has_given_ids: bool,
+    /// The warnings of [`Builder::warn_separately`].
+    separate_warnings: Vec<Warning>,
 }
 
 /// A call that was invoked and has not completed yet. The fields are those of an [`Operation`].
@@ -68,6 +70,7 @@ impl Builder {
             last_event: Time::MIN,
             pushed: 0,
             has_given_ids: false,
+            separate_warnings: Vec::new(),
         }
     }
 
@@ -209,6 +212,18 @@ impl Builder {
         }
     }
 
+    /// Warns of an assumption that may cause a false violation. [`Builder::warn`] shows only the
+    /// first warning of a kind, so this one could hide another, or be hidden.
+    pub(crate) fn warn_separately(&mut self, line: u32, message: &str) {
+        match self.separate_warnings.iter_mut().find(|known| known.message == message) {
+            Some(known) => known.count += 1,
+            None => {
+                let (kind, message) = (WarningKind::Assumption, message.to_owned());
+                self.separate_warnings.push(Warning { kind, line, message, count: 1 });
+            }
+        }
+    }
+
     fn close(&mut self, process: Process, open: OpenCall, outcome: Outcome, completed: Time) {
         let OpenCall { key, call, invoked, id, line } = open;
         self.push(Operation { process, key, call, outcome, invoked, completed, id, line });
@@ -275,6 +290,7 @@ impl Builder {
         }
         warn_of_repeated_values(&mut history);
         warn_of_lookalikes(&mut history);
+        history.warnings.extend(self.separate_warnings);
         // List the warnings in the order of `WarningKind`, not in the order of their discovery.
         sort::by_key(&mut history.warnings, |warning| warning.kind as i64);
         history
@@ -398,7 +414,8 @@ fn warn_of_repeated_values(history: &mut History) {
             let key = history.keys.get(operation.key.0);
             let value = history.values.get(value.0);
             warn(&mut history.warnings, WarningKind::ValueNotUnique, operation.line, || {
-                let how = if is_initial { "and is its initial value" } else { "more than once" };
+                let how =
+                    if is_initial { "although it is the initial value" } else { "more than once" };
                 format!(
                     "{value} is written to {key} {how}, so a read of it does not say which write it saw"
                 )

@@ -210,7 +210,7 @@ pub(super) fn restore_registers(builder: &mut Builder, sets: &SetReads) {
                     RawValue::Values(list) if list.is_empty() => Value::NIL,
                     collection => collection.into_value(builder),
                 };
-                // A key that nobody changes is a register if it holds the initial value.
+                // A key that nobody changes is a register if a read returns the initial value.
                 if is_written[key] || (value == initial && value != Value::NIL) {
                     access.kind = AccessKind::Read(Some(value));
                 }
@@ -218,6 +218,10 @@ pub(super) fn restore_registers(builder: &mut Builder, sets: &SetReads) {
             // The reads of this value become nil, and must still match their write.
             AccessKind::Write(value) if Some(*value) == empty_list => {
                 access.kind = AccessKind::Write(Value::NIL);
+            }
+            // The string "[]" is the same value.
+            AccessKind::Read(Some(value)) if Some(*value) == empty_list => {
+                access.kind = AccessKind::Read(Some(Value::NIL));
             }
             _ => {}
         }
@@ -238,15 +242,14 @@ fn all_accesses(operation: &mut Operation) -> impl Iterator<Item = &mut Access> 
     called.iter_mut().chain(replied)
 }
 
-/// The models have no key that is both a register and a list, so a violation may be none.
+/// The models have no key that is both a register and a list, so a reported violation may be false.
 fn warn_of_mixed_key(builder: &mut Builder, key: Key) {
     let name = builder.history_mut().key(key).to_string();
-    builder.warn(WarningKind::Assumption, 0, || {
-        format!(
-            "key {name} is both written and appended to; a write makes it a register, so a later \
-             append counts as a violation"
-        )
-    });
+    let message = format!(
+        "key {name} is both written and appended to; a write makes it a register, so a later \
+         append counts as a violation"
+    );
+    builder.warn_separately(0, &message);
 }
 
 /// If every transaction has exactly one access, converts the history to plain reads and writes of
@@ -400,6 +403,7 @@ mod tests {
         };
         let plain = Options::default();
         assert_eq!(holds(&["[:w :x [1]]", "[:w :x []]", "[:r :x []]"], &plain), Some(true));
+        assert_eq!(holds(&[r#"[:w :x "[]"]"#, r#"[:r :x "[]"]"#], &plain), Some(true));
         assert_eq!(holds(&["[:w :x []]", "[:w :x [1]]", "[:r :x []]"], &plain), Some(false));
         let initial = Options { initial: Some(crate::history::Datum::text("[1 2]")), ..plain };
         assert_eq!(holds(&["[:r :x [1 2]]"], &initial), Some(true));

@@ -375,13 +375,12 @@ impl Interpretation {
         let elements = self.strip_key(builder, raw)?;
         let has_no_order = matches!(&elements, RawValue::Set(members) if members.len() > 1);
         if has_no_order && self.model == ModelKind::Queue {
-            builder.warn(WarningKind::Assumption, 0, || {
-                let unordered = ModelKind::Bag.name();
-                format!(
-                    "a drain returned a set, whose elements count as taken in the order of the \
-                     file; --model {unordered} checks no order"
-                )
-            });
+            let message = format!(
+                "a drain returned a set, whose elements count as taken in the order of the file; \
+                 --model {} checks no order",
+                ModelKind::Bag.name()
+            );
+            builder.warn_separately(0, &message);
         }
         elements.into_members(builder).ok_or_else(|| "a list of what was taken".into())
     }

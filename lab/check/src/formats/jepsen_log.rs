@@ -269,8 +269,8 @@ fn add_event(
 }
 
 /// Warns of a result that may be cut off. If a test is killed while it writes `:ok :read 12`, the
-/// rest `:ok :read 1` is still an event. A missing line end is the only sign of that, but editors
-/// save whole files so too. The line is therefore kept.
+/// rest `:ok :read 1` is still an event. A missing newline is the only sign of that. Some editors
+/// also save complete files without a final newline, so the line is kept.
 fn warn_of_cut_result(
     builder: &mut Builder,
     mapping: &Mapping,
@@ -282,13 +282,14 @@ fn warn_of_cut_result(
         return;
     }
     let name = &text[cells.function.start + 1..cells.function.end];
-    let has_result = mapping.function(name).is_ok_and(Function::has_no_argument);
+    let has_result = mapping.function(name).is_ok_and(|function| {
+        function.has_no_argument() && !matches!(function, Function::Acquire | Function::Release)
+    });
     // The parser notices a collection or a string without its end.
     let is_closed = text.trim_end().ends_with([']', '}', ')', '"']);
     if has_result && !is_closed {
-        builder.warn(WarningKind::Assumption, line, || {
-            "the last line has no line end; if the file was cut off, its result is wrong".into()
-        });
+        let message = "the last line has no newline; if the file was cut off, its result is wrong";
+        builder.warn_separately(line, message);
     }
 }
 
@@ -380,6 +381,7 @@ mod tests {
         };
         assert_eq!(warned_lines("1"), [2]);
         assert_eq!(warned_lines(""), [2]);
+        assert_eq!(warned_lines("0").len(), 2, "the assumed initial value has a warning too");
         assert!(warned_lines("12\n").is_empty());
         assert!(warned_lines("[1 2]").is_empty());
     }

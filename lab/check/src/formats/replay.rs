@@ -85,7 +85,7 @@ pub(super) struct Event {
 pub(super) struct Replay {
     builder: Builder,
     interpretation: Interpretation,
-    /// Whether a completion has supplied a value that its invocation lacked.
+    /// Whether some invocation is known to lack its value.
     has_late_values: bool,
     /// The values in the completions of writes, where they differ from the values in the calls.
     stamps: Stamps,
@@ -126,6 +126,10 @@ impl Replay {
 
     fn invoke(&mut self, process: Process, time: Time, event: Event) -> Result<(), Expected> {
         let Event { function, key, value, id, line, is_final_read, .. } = event;
+        // A versioned register's write of nil is `[nil nil]`, so a lone nil is a missing value.
+        self.has_late_values |= self.interpretation.model == ModelKind::Versioned
+            && function == Function::Write
+            && value.is_nil();
         let (key, call) = self.interpretation.call(&mut self.builder, function, key, value)?;
         self.builder.invoke(Invocation { process, key, call, time, id, line });
         // The builder may have corrected the time, to keep the events in their order.

@@ -164,7 +164,7 @@ impl Script {
     pub(super) fn finish(mut self, plan: &ReadPlan<'_>) -> Result<Recording, ImportError> {
         if plan.keys.is_none() && self.survey.has_keys_only_in_part() {
             // The argument 0 means that the warning names no line of the input.
-            self.builder.warn(WarningKind::Assumption, 0, || KEYS_ONLY_IN_PART.into());
+            self.builder.warn_separately(0, KEYS_ONLY_IN_PART);
         }
         // The user's choice takes precedence over the survey. `None` means that both meanings fit.
         let keys = match plan.keys.or_else(|| self.survey.keys()) {
@@ -278,6 +278,7 @@ mod tests {
             assert_eq!(keyed.key(keyed.operations[2].key).to_string(), "x");
             let versioned = with_write_of_nil(["[nil 7]", end, "[nil nil]", "[1 7]"]);
             assert_eq!(versioned.model, ModelKind::Versioned);
+            assert_eq!(versioned.operations[1].call == Call::Write(Value::NIL), end == "fail");
         }
     }
 

@@ -38,9 +38,7 @@ impl Field {
             candidates = Some(fitting);
         }
         let mut candidates = candidates?;
-        if candidates.len() > 1 {
-            candidates.retain(|field| !field.is_named_like_a_version());
-        }
+        candidates.retain(|field| !field.is_named_like_a_version());
         let [only] = <[Field; 1]>::try_from(candidates).ok()?;
         Some(only)
     }
@@ -59,7 +57,8 @@ impl Field {
 
 /// The fields of a map or a list, with their values. Any other value has none.
 fn fields(builder: &mut Builder, value: Value) -> Vec<(Field, Value)> {
-    // The history holds a collection as its text in EDN.
+    // The history holds a collection as a text, which is EDN unless a string in it starts like a
+    // collection.
     let text = builder.history_mut().value(value).to_string();
     let Ok(collection) = form::parse(&text, Notation::Edn) else { return Vec::new() };
     let mut intern = |member| RawValue::from_form(builder, member, &text).into_value(builder);

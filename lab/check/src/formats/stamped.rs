@@ -33,65 +33,98 @@ pub(super) type Stamps = BTreeMap<Time, Value>;
 /// The plain value for a key and a stamped value.
 type PlainValues = BTreeMap<(Key, Value), Value>;
 
+/// The value that an operation has seen in its register, if any.
+type Seen = fn(&Operation) -> Option<Value>;
+
 /// Makes writes and reads agree on their values, if the reads return stamped values.
 pub(super) fn reconcile(builder: &mut Builder, stamps: &Stamps) {
     let history = builder.history_mut();
     // Orphans are given to the writes in the order of their invocation.
     history.operations.sort_by_key(|operation| operation.invoked);
-    let unexplained = values_read_but_in_no_call(history);
-    let mut plain_values = plain_values_of_completed_writes(history, stamps);
-    let orphans: Vec<(Key, Value)> =
-        unexplained.iter().copied().filter(|read| !plain_values.contains_key(read)).collect();
-    let by_field = plain_values_by_field(builder, stamps, &plain_values, &orphans);
-    let history = builder.history_mut();
-    let sources = match &by_field {
-        Some(of_orphans) => {
-            plain_values.extend(of_orphans);
-            BTreeSet::new()
-        }
-        None => match_by_text(history, &orphans, &mut plain_values),
-    };
-    let by_field = by_field.unwrap_or_default();
+    let plain_values = plain_values_of_completed_writes(history, stamps);
+    match plain_values_by_field(builder, stamps, &plain_values) {
+        Some(orphans) => reconcile_by_field(builder.history_mut(), stamps, plain_values, &orphans),
+        None => reconcile_by_text(builder.history_mut(), stamps, plain_values),
+    }
+}
 
-    // An `:ok` may also carry something that is never stored, such as `"OK"`. Taking that for the
-    // written value would turn every correct read into a violation. So nothing changes unless some
-    // read has returned a stamped value.
-    let reads_return_stamps = unexplained.iter().any(|read| plain_values.contains_key(read));
-    if !reads_return_stamps {
+/// `orphans` has the plain values of the orphans that some write may explain.
+fn reconcile_by_field(
+    history: &mut History,
+    stamps: &Stamps,
+    mut plain_values: PlainValues,
+    orphans: &PlainValues,
+) {
+    plain_values.extend(orphans);
+    // A reply may have a version although the reads return plain values.
+    let seen = unexplained_values(history, value_read_or_expected);
+    if !seen.iter().any(|&(_, value)| is_collection(history, value)) {
         return;
     }
-    // Stamped values tell two writes of the same plain value apart, so they are preferred. But a
-    // compare-and-set may expect a plain value, which a register of stamped values would never
-    // hold. A history with a compare-and-set is therefore converted to plain values.
-    let has_cas = history.operations.iter().any(|op| matches!(op.call, Call::Cas { .. }));
-    if has_cas || has_completed_source(history, stamps, &by_field) {
+    if has_cas(history) || has_completed_source(history, stamps, orphans) {
         remove_stamps(history, &plain_values);
-        // Without an orphan, nothing shows that a timed-out write of nil lacks its value.
-        if !values_read_but_in_no_call(history).is_empty() {
+        // Unless a value still lacks its write, a timed-out write of nil may really write nil.
+        if !unexplained_values(history, value_certainly_held).is_empty() {
             infer_missing_values(history);
         }
     } else {
-        stamp_timed_out_writes(history, &by_field);
+        stamp_timed_out_writes(history, orphans);
+        stamp_writes(history, stamps, &BTreeSet::new());
+        infer_missing_values(history);
+    }
+}
+
+/// Comparing texts is only a guess, so it is not extended to the values that are merely expected.
+fn reconcile_by_text(history: &mut History, stamps: &Stamps, mut plain_values: PlainValues) {
+    let unexplained = unexplained_values(history, Operation::value_read);
+    let mut orphans = unexplained.clone();
+    orphans.retain(|read| !plain_values.contains_key(read));
+    let sources = match_by_text(history, &orphans, &mut plain_values);
+    // An `:ok` may also carry something that is never stored, such as `"OK"`. Taking that for the
+    // written value would turn every correct read into a violation. So nothing changes unless some
+    // read has returned a stamped value.
+    if !unexplained.iter().any(|read| plain_values.contains_key(read)) {
+        return;
+    }
+    if has_cas(history) {
+        remove_stamps(history, &plain_values);
+    } else {
         stamp_writes(history, stamps, &sources);
         infer_missing_values(history);
     }
 }
 
-/// The value that an operation has found in its register. A compare-and-set that may have swapped
-/// has found its expected value.
-fn value_seen(operation: &Operation) -> Option<Value> {
+/// A stamped value with fields is a map or a list, which the history holds as its text.
+fn is_collection(history: &History, value: Value) -> bool {
+    matches!(history.value(value), Datum::Text(text) if text.starts_with(['{', '[']))
+}
+
+/// Stamped values tell two writes of the same plain value apart, so they are preferred. But a
+/// compare-and-set may expect a plain value, which a register of stamped values would never hold.
+/// A history with a compare-and-set is therefore converted to plain values.
+fn has_cas(history: &History) -> bool {
+    history.operations.iter().any(|operation| matches!(operation.call, Call::Cas { .. }))
+}
+
+/// The result of a read, or the expected value of a compare-and-set that may have swapped.
+fn value_read_or_expected(operation: &Operation) -> Option<Value> {
     match operation.call {
         Call::Cas { expected, .. } if operation.value_written().is_some() => Some(expected),
         _ => operation.value_read(),
     }
 }
 
-/// The *unexplained* values: those that a read returned, but that no call may have written. Each is
-/// either a stamped value or a real violation.
-fn values_read_but_in_no_call(history: &History) -> BTreeSet<(Key, Value)> {
+/// A compare-and-set that timed out does not show that the register held its expected value.
+fn value_certainly_held(operation: &Operation) -> Option<Value> {
+    if operation.is_ok() { value_read_or_expected(operation) } else { None }
+}
+
+/// The values that an operation has `seen`, but that no call may have written. Each is either a
+/// stamped value or a real violation.
+fn unexplained_values(history: &History, seen: Seen) -> BTreeSet<(Key, Value)> {
     let mut values = BTreeSet::new();
     for read in &history.operations {
-        let Some(value) = value_seen(read) else { continue };
+        let Some(value) = seen(read) else { continue };
         // Nil and the initial value need no write to explain them, so they are not stamped values.
         if value != Value::NIL && value != history.initial {
             values.insert((read.key, value));
@@ -117,30 +150,38 @@ fn plain_values_of_completed_writes(history: &History, stamps: &Stamps) -> Plain
     plain_values
 }
 
-/// The plain values of the orphans that a write without a stamp may have written. `None` if there
-/// is no orphan, or no field holds the plain value in all of the `known` stamped values.
+/// The plain values of the orphans that a write without a stamp may have written. `None` if no
+/// field holds the plain value in all of the `known` stamped values, or an orphan lacks that field.
 fn plain_values_by_field(
     builder: &mut Builder,
     stamps: &Stamps,
     known: &PlainValues,
-    orphans: &[(Key, Value)],
 ) -> Option<PlainValues> {
-    if orphans.is_empty() {
-        return None;
-    }
     let examples = known.iter().map(|(&(_, stamped), &plain)| (stamped, plain));
     let field = Field::learn(builder, examples)?;
+    let history = builder.history_mut();
+    let mut orphans = unexplained_values(history, value_read_or_expected);
+    orphans.retain(|seen| !known.contains_key(seen) && is_collection(history, seen.1));
+
+    let mut written = BTreeSet::new();
     let mut unstamped = BTreeSet::new();
-    for write in &builder.history_mut().operations {
-        if !stamps.contains_key(&write.completed) {
-            unstamped.extend(write.value_written().map(|plain| (write.key, plain)));
+    let mut keys_of_valueless = BTreeSet::new();
+    for write in &history.operations {
+        let Some(plain) = write.value_written() else { continue };
+        written.insert((write.key, plain));
+        if write.call == Call::Write(Value::NIL) && write.is_unknown() {
+            keys_of_valueless.insert(write.key);
+        } else if !stamps.contains_key(&write.completed) {
+            unstamped.insert((write.key, plain));
         }
     }
     let mut plain_values = PlainValues::new();
-    for &(key, stamped) in orphans {
-        let Some(plain) = field.of(builder, stamped) else { continue };
-        // A write of nil may be one whose value was not recorded, and so fits every orphan.
-        if unstamped.contains(&(key, plain)) || unstamped.contains(&(key, Value::NIL)) {
+    for (key, stamped) in orphans {
+        let plain = field.of(builder, stamped)?;
+        // A write whose value was not recorded fits every orphan. But `late` gives it only a value
+        // that no other write has, so an orphan with a repeated value must keep its stamp.
+        let fits_valueless = keys_of_valueless.contains(&key) && !written.contains(&(key, plain));
+        if unstamped.contains(&(key, plain)) || fits_valueless {
             plain_values.insert((key, stamped), plain);
         }
     }
@@ -196,7 +237,7 @@ fn stamp_timed_out_writes(history: &mut History, orphans: &PlainValues) {
 /// of the writes that may be the source of an orphan.
 fn match_by_text(
     history: &History,
-    orphans: &[(Key, Value)],
+    orphans: &BTreeSet<(Key, Value)>,
     plain_values: &mut PlainValues,
 ) -> BTreeSet<Time> {
     let timed_out: Vec<&Operation> =
@@ -277,6 +318,7 @@ fn remove_stamps(history: &mut History, plain_values: &PlainValues) {
 mod tests {
     use crate::budget::Budget;
     use crate::formats::{self, Options};
+    use crate::generate::Random;
     use crate::linearizable;
 
     #[test]
@@ -361,5 +403,75 @@ mod tests {
         let last = read("{:value 9 :version 3}");
         assert_eq!(is_linearizable(&[WRITE_7, timed_out("nil"), cas, last]), Some(true));
         assert_eq!(is_linearizable(&[WRITE_7, cas, last]), Some(false));
+    }
+
+    #[test]
+    fn a_valueless_write_may_repeat_a_value_or_write_nil() {
+        let cas = ("cas", "[7 8]", "ok", "[7 8]");
+        let repeated = read("{:value 7 :version 3}");
+        assert_eq!(is_linearizable(&[WRITE_7, cas, timed_out("nil"), repeated]), Some(true));
+        assert_eq!(is_linearizable(&[WRITE_7, timed_out("nil"), repeated]), Some(true));
+        let [first, in_vain] = [read(WRITE_7.3), ("cas", "[3 4]", "info", "nil")];
+        let emptied = [WRITE_7, first, in_vain, timed_out("nil"), read("nil")];
+        assert_eq!(is_linearizable(&emptied), Some(true));
+    }
+
+    #[test]
+    fn a_status_is_not_a_stamped_value() {
+        let [write, delete] = [("write", "1", "ok", "\"OK\""), ("delete", "nil", "info", "nil")];
+        assert_eq!(is_linearizable(&[write, delete, ("cas", "[5 6]", "ok", "[5 6]")]), Some(false));
+        let [cas, write] = [("cas", "[0 1]", "ok", "[0 1]"), ("write", "5", "ok", "0")];
+        assert_eq!(is_linearizable(&[cas, write, read("5")]), Some(true));
+    }
+
+    #[test]
+    fn texts_are_compared_if_no_field_fits() {
+        let colour = [WRITE_7, timed_out("\"#f00\""), read("{:value \"#f00\" :version 2}")];
+        assert_eq!(is_linearizable(&colour), Some(true));
+        let quoting = ("write", "1", "ok", "{:value \"1\" :version 1}");
+        let quoted = read("{:value \"5\" :version 2}");
+        assert_eq!(is_linearizable(&[quoting, timed_out("5"), quoted]), Some(true));
+    }
+
+    /// The operations of a correct store that adds versions. Values repeat and look like versions,
+    /// writes time out with or without an effect, and some replies lack the version.
+    fn correct_operations(random: &mut Random) -> Vec<[String; 4]> {
+        let kinds = 4 + random.below(3);
+        let (mut value, mut version) = (7, 1);
+        let stamp = |value, version| format!("{{:value {value} :version {version}}}");
+        let mut operations = vec![<[&str; 4]>::from(WRITE_7).map(str::to_owned)];
+        for _ in 0..8 {
+            let kind = random.below(kinds);
+            // A write without a value explains only a value that no other write has.
+            let new = if kind == 3 { 10 + version } else { 1 + random.below(4) };
+            let swap = format!("[{value} {new}]");
+            let (f, argument, end, result) = match kind {
+                0 => ("read", "nil".to_owned(), "ok", stamp(value, version)),
+                1 => ("write", new.to_string(), "ok", stamp(new, version + 1)),
+                2 => ("write", new.to_string(), "info", "nil".to_owned()),
+                3 => ("write", "nil".to_owned(), "info", "nil".to_owned()),
+                4 => ("write", new.to_string(), "ok", new.to_string()),
+                _ => ("cas", swap.clone(), "ok", swap),
+            };
+            let has_effect = f != "read" && (end == "ok" || random.below(2) == 0);
+            if has_effect {
+                (value, version) = (new, version + 1);
+            }
+            operations.push([f.to_owned(), argument, end.to_owned(), result]);
+        }
+        operations.push(<[&str; 4]>::from(read(&stamp(value, version))).map(str::to_owned));
+        operations
+    }
+
+    #[test]
+    fn a_correct_store_with_versions_is_never_accused() {
+        for seed in 0..500 {
+            let operations = correct_operations(&mut Random::new(seed));
+            let borrowed: Vec<_> = operations
+                .iter()
+                .map(|parts| parts.each_ref().map(String::as_str).into())
+                .collect();
+            assert_eq!(is_linearizable(&borrowed), Some(true), "seed {seed}: {operations:?}");
+        }
     }
 }

@@ -8,8 +8,11 @@
 //! So each take gets its *turn* in its drain, and the model's state says whose turn it is. The
 //! method is our own. It adds a number to the state for each drain in progress.
 
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+
 use crate::builder::are_one_call;
-use crate::history::{Call, History, Reply};
+use crate::history::{Call, History, Process, Reply};
 use crate::model::{Model, Queue};
 
 /// The place of a take in its drain.
@@ -18,25 +21,25 @@ pub(super) struct Turn {
     /// The position in the history of the take before this one, unless this is the first.
     previous: Option<u32>,
     /// This take's own position, unless it is the last.
-    unless_last: Option<u32>,
+    own_position: Option<u32>,
 }
 
 /// The turn of each operation at `positions`, which are ascending. Any operation outside a drain is
 /// both the first and the last of its call. `None` if there is no drain with several takes.
 pub(super) fn turns(history: &History, positions: &[u32]) -> Option<Vec<Turn>> {
     let operation = |index: usize| &history.operations[positions[index] as usize];
-    let mut turns = vec![Turn { previous: None, unless_last: None }; positions.len()];
+    let mut turns = vec![Turn { previous: None, own_position: None }; positions.len()];
     // Operations of other processes may lie between two takes of a drain.
-    let mut last_by_process: Vec<Option<usize>> = vec![None; history.processes.len()];
+    let mut last_by_process: HashMap<Process, usize, FixedState> = HashMap::default();
     let mut has_drain = false;
     for index in 0..positions.len() {
         let take = operation(index);
         // The takes of a drain without a reply are all alike, and need no order.
-        if let Some(previous) = last_by_process[take.process.0 as usize].replace(index)
+        if let Some(previous) = last_by_process.insert(take.process, index)
             && take.is_ok()
             && are_one_call(operation(previous), take)
         {
-            turns[previous].unless_last = Some(positions[previous]);
+            turns[previous].own_position = Some(positions[previous]);
             turns[index].previous = Some(positions[previous]);
             has_drain = true;
         }
@@ -69,7 +72,7 @@ impl Model for DrainedQueue {
             let index = latest_takes.binary_search(&previous).ok()?;
             latest_takes.remove(index);
         }
-        latest_takes.extend(turn.unless_last);
+        latest_takes.extend(turn.own_position);
         latest_takes.sort_unstable();
         Some((Queue.step(elements, call, reply)?, latest_takes))
     }
