@@ -19,22 +19,15 @@
 //! A *raw* value was parsed without knowing what it means, and keeps the structure of its text. To
 //! *intern* a key or a value is to store it in a table of the history, which gives it a number.
 
-use foldhash::fast::FixedState;
-use hashbrown::HashSet;
-
 use super::error::Expected;
 use super::form::{Form, Kind, Malformed, datum};
 use super::function::Mapping;
 use super::raw::{RawValue, is_set};
-use super::survey::Survey;
+use super::survey::{SetReads, Survey};
 use crate::builder::Builder;
 use crate::history::*;
 
 const EXPECTED: &str = "accesses [[f key value] ..], with f one of r, w, append";
-
-/// The key and the members of each read of a set. An access can hold the members only as a list.
-/// If the key turns out to be a register, the read of `#{2 1}` must match the write of `#{1 2}`.
-pub(super) type SetReads = HashSet<(Key, Box<[Value]>), FixedState>;
 
 /// Parses the value of a transaction, and notes the kinds of its accesses in the survey. `text` is
 /// the text that `value` was parsed from.

@@ -20,7 +20,7 @@ use super::error::Expected;
 use super::function::Function;
 use super::options::{Keys, ReadPlan};
 use super::raw::RawValue;
-use super::survey::Survey;
+use super::survey::{SetReads, Survey};
 use super::{accesses, initial, logs, replies};
 use crate::builder::Builder;
 use crate::doubts;
@@ -38,7 +38,7 @@ pub(super) struct Interpretation {
     is_keyed: bool,
     /// Whether reads and writes have lists of accesses as their values, as transactions do.
     values_are_accesses: bool,
-    set_reads: accesses::SetReads,
+    set_reads: SetReads,
     /// A cache for keyed histories: the key with the same name as a value, by the value's number.
     key_by_value: Vec<Option<Key>>,
 }

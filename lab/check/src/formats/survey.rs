@@ -15,11 +15,17 @@
 //! A *raw* value still has the structure of its text. An *access* is one read, write or append
 //! inside a transaction, such as `[:r x 1]`.
 
-use super::accesses::SetReads;
+use foldhash::fast::FixedState;
+use hashbrown::HashSet;
+
 use super::function::Function;
 use super::options::Keys;
 use super::raw::RawValue;
-use crate::history::{Datum, History, ModelKind, Value};
+use crate::history::{Datum, History, Key, ModelKind, Value};
+
+/// The key and the members of each read of a set. An access can hold the members only as a list.
+/// If the key turns out to be a register, the read of `#{2 1}` must match the write of `#{1 2}`.
+pub(super) type SetReads = HashSet<(Key, Box<[Value]>), FixedState>;
 
 /// The type of a value, as far as it helps to tell keys from values and one model from another.
 #[derive(Clone, Copy, PartialEq, Eq)]
