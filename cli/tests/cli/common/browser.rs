@@ -34,6 +34,9 @@ impl Browser {
             "--disable-component-update",
             "--disable-sync",
         ]);
+        // Its start page and its address bar take two thirds of the CPU time of a start.
+        command.args(["--no-startup-window", "--no-first-run", "--disable-extensions"]);
+        command.arg("--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup");
         command.arg("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1");
         command.arg(format!("--user-data-dir={}", profile.path().display()));
         command.arg(format!("--window-size={width},{height}"));
