@@ -7,7 +7,7 @@ use std::fs;
 use synod_rig::Program;
 
 use super::chains::{Case, directory};
-use crate::common::{SYNOD, etcd_directory};
+use crate::common::{SYNOD, etcd_directory, sample};
 
 /// The chains that etcd admits and Synod refuses. docs/reference/etcd-differences.md has the
 /// reasons.
@@ -32,9 +32,8 @@ fn verdicts(program: &Program, case: Case) -> [bool; 3] {
     [client, peer, case.is_dialled(program)]
 }
 
-/// The verdicts on all chains, in order.
-fn all_verdicts(program: &Program) -> Vec<(Case, [bool; 3])> {
-    let cases = Case::all();
+/// The verdicts on these chains, in order.
+fn all_verdicts(program: &Program, cases: &[Case]) -> Vec<(Case, [bool; 3])> {
     std::thread::scope(|scope| {
         let work = |part: &[Case]| {
             part.iter().map(|case| (*case, verdicts(program, *case))).collect::<Vec<_>>()
@@ -58,14 +57,16 @@ fn recorded() -> Vec<String> {
     text.lines().filter(|line| !line.starts_with('#')).map(str::to_owned).collect()
 }
 
-/// Synod admits no chain that etcd refuses, and refuses only the listed ones that etcd admits.
+/// Synod admits no chain that etcd refuses, and refuses only the listed ones that etcd admits. A
+/// quick run takes a sample, because each chain starts two members. `.ci/run` takes all.
 #[test]
 fn chains_are_judged_as_by_etcd() {
-    let recorded = recorded();
-    let ours = all_verdicts(&Program::synod(SYNOD));
-    assert!(ours.len() >= 100 && ours.len() == recorded.len(), "record the answers again");
+    let (cases, recorded) = (Case::all(), recorded());
+    assert!(cases.len() >= 100 && cases.len() == recorded.len(), "record the answers again");
+    let cases: Vec<Case> = sample(cases).collect();
+    let ours = all_verdicts(&Program::synod(SYNOD), &cases);
     let mut wrong = Vec::new();
-    for ((case, ours), line) in ours.into_iter().zip(recorded) {
+    for ((case, ours), line) in ours.into_iter().zip(sample(recorded)) {
         let (name, words) = line.split_once('\t').expect("a row");
         assert_eq!(name, case.name(), "record the answers again");
         let words: Vec<&str> = words.split('\t').collect();
@@ -91,7 +92,7 @@ fn the_record_is_etcds() {
         std::process::Command::new(&path).arg("--version").output().expect("etcd runs").stdout;
     let version = String::from_utf8_lossy(&version);
     let version: Vec<&str> = version.lines().filter(|line| line.contains("Version")).collect();
-    let rows: String = all_verdicts(&etcd)
+    let rows: String = all_verdicts(&etcd, &Case::all())
         .into_iter()
         .map(|(case, verdicts)| row(case, verdicts) + "\n")
         .collect();
