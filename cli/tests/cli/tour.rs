@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::process::{Command, Output};
+use std::sync::LazyLock;
 
 use serde_json::{Value, json};
 
@@ -20,6 +21,14 @@ fn printed(arguments: &[&str]) -> String {
     assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("UTF-8")
 }
+
+/// The tour as a page. Writing it runs every experiment, so the tests share it.
+static PAGE: LazyLock<String> = LazyLock::new(|| {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("index.html").display().to_string();
+    printed(&["tour", "--html", &path, "--playground", "play.html"]);
+    std::fs::read_to_string(&path).expect("the page")
+});
 
 fn assert_fits(text: &str) {
     // The only wide characters of these texts are Chinese.
@@ -174,11 +183,7 @@ fn every_linked_lesson_exists() {
     let contents: Value = serde_json::from_str(&contents).expect("JSON");
     let lessons = names(&contents);
 
-    let directory = tempfile::tempdir().expect("a directory");
-    let path = directory.path().join("index.html").display().to_string();
-    printed(&["tour", "--html", &path, "--playground", "play.html"]);
-    let page = std::fs::read_to_string(&path).expect("the page");
-    let sections: Vec<&str> = page.split("<section").skip(1).collect();
+    let sections: Vec<&str> = PAGE.split("<section").skip(1).collect();
     assert!(sections.len() > 20, "{} stops", sections.len());
     for section in &sections {
         let (_, link) = section.split_once("href=\"play.html#lesson=").expect("a link to a lesson");
@@ -186,6 +191,8 @@ fn every_linked_lesson_exists() {
         assert!(lessons.contains(&lesson), "the playground has no lesson {lesson}: {lessons:?}");
     }
 
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("log.html").display().to_string();
     printed(&["tour", "log", "--html", &path]);
     let page = std::fs::read_to_string(&path).expect("the page");
     assert!(page.contains("href=\"http://127.0.0.1:2400/#lesson=raft-log\""));
@@ -212,7 +219,7 @@ fn the_pictures_are_readable() {
     }
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("tour.html").display().to_string();
-    printed(&["tour", "--html", &path]);
+    std::fs::write(&path, &*PAGE).expect("the page is written");
     let unreadable = "[...document.querySelectorAll('svg text')].filter((text) => {
         const svg = text.ownerSVGElement, edge = svg.getBoundingClientRect(), box = text.getBoundingClientRect();
         const pixels = parseFloat(getComputedStyle(text).fontSize) * edge.width / svg.viewBox.baseVal.width;
