@@ -218,7 +218,8 @@ impl Builder {
         match self.separate_warnings.iter_mut().find(|known| known.message == message) {
             Some(known) => known.count += 1,
             None => {
-                let (kind, message) = (WarningKind::Assumption, message.to_owned());
+                let kind = WarningKind::Assumption;
+                let message = message.to_owned();
                 self.separate_warnings.push(Warning { kind, line, message, count: 1 });
             }
         }

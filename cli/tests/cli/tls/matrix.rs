@@ -61,7 +61,8 @@ fn recorded() -> Vec<String> {
 /// quick run takes a sample, because each chain starts two members. `.ci/run` takes all.
 #[test]
 fn chains_are_judged_as_by_etcd() {
-    let (cases, recorded) = (Case::all(), recorded());
+    let cases = Case::all();
+    let recorded = recorded();
     assert!(cases.len() >= 100 && cases.len() == recorded.len(), "record the answers again");
     let cases: Vec<Case> = sample(cases).collect();
     let ours = all_verdicts(&Program::synod(SYNOD), &cases);

@@ -216,7 +216,8 @@ impl Script {
         copy.keys = original.keys.clone();
         copy.values = original.values.clone();
         copy.processes = original.processes.clone();
-        let (events, survey) = (self.events.clone(), self.survey.clone());
+        let events = self.events.clone();
+        let survey = self.survey.clone();
         Script { builder, events, survey, writers_of_nil: BTreeSet::new(), ..*self }
     }
 

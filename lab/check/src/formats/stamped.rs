@@ -437,7 +437,8 @@ mod tests {
     /// writes time out with or without an effect, and some replies lack the version.
     fn correct_operations(random: &mut Random) -> Vec<[String; 4]> {
         let kinds = 4 + random.below(3);
-        let (mut value, mut version) = (7, 1);
+        let mut value = 7;
+        let mut version = 1;
         let stamp = |value, version| format!("{{:value {value} :version {version}}}");
         let mut operations = vec![<[&str; 4]>::from(WRITE_7).map(str::to_owned)];
         for _ in 0..8 {
@@ -455,7 +456,8 @@ mod tests {
             };
             let has_effect = f != "read" && (end == "ok" || random.below(2) == 0);
             if has_effect {
-                (value, version) = (new, version + 1);
+                value = new;
+                version += 1;
             }
             operations.push([f.to_owned(), argument, end.to_owned(), result]);
         }
