@@ -15,7 +15,7 @@ use synod_replica::{CompactionPolicy, Halt, Limits, TransferLimits};
 
 use super::node::{End, Health, Member, Process};
 use super::outside::Effects;
-use super::storage::{AppliedNote, Storage};
+use super::storage::{AppliedNote, DurableLog, Storage};
 use super::{Event, FrozenOf, World, words};
 use crate::client::Ended;
 use crate::disk::Loss;
@@ -208,16 +208,18 @@ impl<S: Subject> World<S> {
             self.report_violation(("durability", what));
             return;
         }
-        let kept = node.kept;
         let found_kept = found.storage.kept();
+        let kept = node.kept.expected(found.storage.sequence, found_kept.records);
         let is_damaged =
             matches!(found.recovered.condition, synod_core::repair::Condition::Damaged(_));
+        if !is_damaged {
+            node.mounted.on_intact_start(found.storage.sequence);
+        }
         // Synced records may be missing only if recovery reports damage. The counts are comparable
-        // only above the same snapshot, and only if no repair has replaced the log.
-        let is_replaced = !is_damaged && node.mounted.on_intact_start(found.storage.sequence);
-        let is_comparable = kept.snapshot == found_kept.snapshot && !is_replaced;
+        // only above the same snapshot.
+        let is_comparable = kept.snapshot == found_kept.snapshot;
         if !is_damaged && is_comparable && found_kept.records < kept.records {
-            self.judge_missing_records(id, found_kept.records);
+            self.judge_missing_records(id, kept, found_kept.records);
             return;
         }
         node.kept = found_kept;
@@ -322,11 +324,10 @@ impl<S: Subject> World<S> {
         self.compare_with_before(id);
     }
 
-    /// Judges a recovery that has found only `recovered` of the synced records and reports no
+    /// Judges a recovery that has found only `recovered` of the records of `kept` and reports no
     /// damage. That is a violation, unless the injected corruption cannot be detected.
-    fn judge_missing_records(&mut self, id: NodeId, recovered: usize) {
+    fn judge_missing_records(&mut self, id: NodeId, kept: DurableLog, recovered: usize) {
         let node = self.node(id);
-        let kept = node.kept;
         let confirmed = kept.records;
         // How many records can be missing without a trace? A flipped bit can hide only the last
         // batch. A lost sector may hold several small batches: all after the log's last mark. A

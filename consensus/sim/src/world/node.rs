@@ -284,15 +284,13 @@ impl Mount {
     }
 
     /// Takes note of a start from an intact log, whose next record has the number `sequence`.
-    /// Returns whether that log is the result of an interrupted repair.
     ///
     /// The power can fail after a repair has replaced the log, but before the member learns that.
     /// The member then replays entries that it got from the repair, which is no violation.
-    pub(crate) fn on_intact_start(&mut self, sequence: u64) -> bool {
-        let Mount::OlderCopy { end, repaired_from: Some(first) } = *self else { return false };
+    pub(crate) fn on_intact_start(&mut self, sequence: u64) {
+        let Mount::OlderCopy { end, repaired_from: Some(first) } = *self else { return };
         let is_repaired = sequence > first;
         *self = if is_repaired { Mount::Own } else { Mount::older_copy(end) };
-        is_repaired
     }
 }
 

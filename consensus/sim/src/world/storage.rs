@@ -98,6 +98,34 @@ pub(crate) struct DurableLog {
     /// How many of `records` are in the last batch, unless a mark follows it. Damage to that batch
     /// looks like a torn write.
     pub(crate) last: usize,
+    /// The checkpoint that is about to replace this log. A crash leaves either of the two.
+    replacement: Option<Replacement>,
+}
+
+impl DurableLog {
+    /// The log that a start must find, if the log on the disk has `records` records, and its next
+    /// record gets the number `sequence`.
+    ///
+    /// The power can fail after a checkpoint has replaced the log, but before the worker reports
+    /// that. A checkpoint may have fewer records than the old log, even above the same snapshot.
+    pub(crate) fn expected(self, sequence: u64, records: usize) -> DurableLog {
+        let first = sequence - records as u64;
+        match self.replacement {
+            Some(new) if records > 0 && first >= new.first => {
+                DurableLog { snapshot: new.snapshot, records: new.records, ..DurableLog::default() }
+            }
+            _ => self,
+        }
+    }
+}
+
+/// A queued checkpoint that replaces the whole log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Replacement {
+    /// Its records get sequence numbers from this one on, or later ones.
+    first: u64,
+    snapshot: Index,
+    records: usize,
 }
 
 /// The result of recovering a disk.
@@ -192,7 +220,7 @@ impl<Z: synod_core::Frozen> Storage<Z> {
 
     /// The durable part of the log.
     pub(crate) fn kept(&self) -> DurableLog {
-        self.host.kept
+        DurableLog { replacement: self.replacement(), ..self.host.kept }
     }
 
     /// The records that the log has not been given yet.
@@ -206,8 +234,17 @@ impl<Z: synod_core::Frozen> Storage<Z> {
     /// If a checkpoint is queued that replaces the whole log, returns the sequence number that the
     /// new log begins at.
     pub(crate) fn replacement_from(&self) -> Option<u64> {
-        let is_queued = self.log.queued().iter().any(|job| matches!(job, LogJob::Checkpoint(..)));
-        is_queued.then(|| self.log.log().next_sequence())
+        self.replacement().map(|replacement| replacement.first)
+    }
+
+    fn replacement(&self) -> Option<Replacement> {
+        let first = self.log.log().next_sequence();
+        self.log.queued().iter().find_map(|job| match job {
+            LogJob::Checkpoint(snapshot, records, _) => {
+                Some(Replacement { first, snapshot: *snapshot, records: records.len() })
+            }
+            _ => None,
+        })
     }
 
     /// Whether the log's worker is free and has a job.

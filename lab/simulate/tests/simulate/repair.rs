@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use synod_core::{Index, NodeId};
+use synod_sim::disk::{Call, Effect, Trap};
 use synod_sim::family::Finality;
 use synod_sim::faults::{FaultKind, FaultSet};
 use synod_sim::swarm::RunOptions;
 use synod_sim::trace::Recorder;
-use synod_store_sim::protocols::{Simulator, World};
+use synod_store_sim::protocols::{MULTIPAXOS, RAFT, Simulator, World};
 
 const MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -133,6 +134,60 @@ fn read_errors(sim: &Simulator, nodes: u64) {
         }
     }
     assert!(repaired > 0, "{nodes} members");
+}
+
+/// Makes a follower's values unreadable, and cuts its power after `syncs` syncs of its directory in
+/// its next run. Returns whether the run needs that many syncs.
+///
+/// The log itself is intact, and the repair replaces it by a shorter one above the same snapshot.
+fn cut_power_in_repair_of_values(sim: &Simulator, syncs: u64) -> bool {
+    let options = RunOptions { nodes: Some(3), faults: FaultSet::NONE, ..RunOptions::default() };
+    let mut plans = (1..).map(|seed| sim.draw(seed, &options).expect("a plan"));
+    let mut plan = plans.find(|plan| plan.finality() == Finality::Certain).expect("a plan");
+    (plan.watchers, plan.passers, plan.preferred) = (0, false, Vec::new());
+    plan.snapshot_every = 20;
+    let election = plan.election;
+    let mut world = sim.world(1, plan, Recorder::default());
+    world.hush();
+    world.run_for(election * 3);
+    let values = |world: &World, id| {
+        world.disk(id).files().into_iter().find(|(name, _)| name.starts_with("values-"))
+    };
+    for _ in 0..100 {
+        if MEMBERS.iter().all(|id| values(&world, *id).is_some()) {
+            break;
+        }
+        world.submit(world.leader().expect("nothing has failed"));
+        world.run_for(election / 5);
+    }
+    // Each election leaves records that a checkpoint does not repeat.
+    for _ in 0..2 {
+        world.hand_over(world.leader().expect("nothing has failed"));
+        world.run_for(election * 2);
+    }
+
+    let follower = if world.leader() == Some(NodeId(1)) { NodeId(2) } else { NodeId(1) };
+    world.stop_for_damage(follower, election / 10);
+    let (name, _) = values(&world, follower).expect("a snapshot has stored values");
+    world.disk(follower).make_unreadable(&name, 0);
+    let trap = Trap { skip: syncs, only: Some(Call::SyncDir), effect: Effect::CutAfter };
+    world.disk(follower).arm(trap);
+    world.run_for(election * 8);
+    let case = format!("{}, after {syncs} syncs", sim.name());
+    assert_eq!(world.violation(), None, "{case}");
+    assert_eq!(world.repair_status(follower), None, "{case}");
+    assert_eq!(world.contents(follower), world.contents(NodeId(3)), "{case}");
+    world.disk(follower).coverage().sites.iter().any(|(_, _, power_failures)| *power_failures > 0)
+}
+
+/// The power may fail whenever a repair has put a file in place. The next start finds the old log or the new
+/// one, and the member has forgotten nothing.
+#[test]
+fn a_repair_of_values_survives_a_power_failure() {
+    for sim in [RAFT, MULTIPAXOS] {
+        let syncs = (0..50).take_while(|syncs| cut_power_in_repair_of_values(sim, *syncs)).count();
+        assert!((3..50).contains(&syncs), "{}: {syncs} syncs", sim.name());
+    }
 }
 
 macro_rules! tests {
