@@ -116,17 +116,13 @@ pub(super) fn of_conflict(history: &History, part: &[u32], conflict: &Conflict) 
             // Real time puts each block before the other. `first` is the first operation of a block
             // to complete, and `last` the last to be invoked.
             //
-            // The two `WriteOrder` edges each stay within a block, and close the cycle. Nothing can
-            // come between the operations of a block, so an operation that precedes one of them
-            // precedes them all.
-            let mut cycle = vec![
-                Edge { before: first, after: other_last, why: Why::RealTime },
-                Edge { before: other_last, after: other_first, why: Why::WriteOrder },
+            // `first` completed before `other_last` was invoked. Nothing can come between the
+            // operations of a block, so the whole block precedes the other one. The cycle shows
+            // this result, because no order holds from a block's last operation back to its first.
+            let cycle = vec![
                 Edge { before: other_first, after: last, why: Why::RealTime },
-                Edge { before: last, after: first, why: Why::WriteOrder },
+                Edge { before: last, after: other_first, why: Why::WriteOrder },
             ];
-            // One operation can be both the first of its block to complete and the last invoked.
-            cycle.retain(|edge| edge.before != edge.after);
             (Impossible::among(vec![first, last, other_first, other_last]), cycle)
         }
     };
@@ -166,4 +162,34 @@ fn read_between_adds(history: &History, part: &[u32], earlier: u32, later: u32) 
         Some(Reply::Values(members)) => members.contains(shown) && !members.contains(missing),
         _ => false,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::budget::Budget;
+    use crate::formats::{Options, read_all};
+    use crate::ladder;
+    use crate::verdict::{Edge, Level, Verdict, Why};
+
+    /// The chain 1, 2, 4 begins before the chain 3, 5, so it must also end before it.
+    #[test]
+    fn a_cycle_of_two_chains_keeps_the_order_within_each() {
+        let calls = ["write 1", "cas [1 2]", "write 3", "cas [3 5]", "cas [2 4]", "read 4"];
+        let mut text = String::new();
+        for (process, call) in calls.iter().enumerate() {
+            let (f, value) = call.split_once(' ').unwrap();
+            for kind in ["invoke", "ok"] {
+                text += &format!("{{:process {process} :type :{kind} :f :{f} :value {value}}}\n");
+            }
+        }
+        let history = read_all(text.as_bytes(), "edn", &Options::default()).unwrap().remove(0);
+        let report = ladder::check(&history, &Budget::default());
+        let finding = report.findings.iter().find(|finding| finding.level == Level::Linearizable);
+        let Verdict::Violated(evidence) = &finding.unwrap().verdict else { panic!("it holds") };
+        let expected = [
+            Edge { before: 2, after: 5, why: Why::RealTime },
+            Edge { before: 5, after: 2, why: Why::WriteOrder },
+        ];
+        assert_eq!(evidence.cycle, expected);
+    }
 }
