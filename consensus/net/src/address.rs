@@ -178,6 +178,16 @@ impl Address {
         self.port == 0 && self.path().is_none()
     }
 
+    /// Whether only this machine can dial the address: `localhost`, a loopback address or a Unix
+    /// socket. No name is looked up.
+    #[must_use]
+    pub fn is_local(&self) -> bool {
+        let is_loopback = |ip: IpAddr| ip.to_canonical().is_loopback();
+        self.path().is_some()
+            || self.host.eq_ignore_ascii_case("localhost")
+            || self.host.parse().is_ok_and(is_loopback)
+    }
+
     /// Returns the address with `port` in place of the TCP port 0, which leaves the choice to the
     /// system.
     #[must_use]
@@ -346,6 +356,17 @@ mod tests {
         assert_eq!(certified("https://a.example:80"), "a.example");
         assert_eq!(certified("unixs://m1.example:80"), "m1.example");
         assert_eq!(certified("unixs:///run/m1:80"), "localhost");
+    }
+
+    #[test]
+    fn only_loopback_and_unix_sockets_are_local() {
+        let is_local = |url| Address::parse("f", url).unwrap().is_local();
+        for url in ["http://LocalHost:1", "https://127.0.0.2:1", "http://[::1]:1", "unix:///s"] {
+            assert!(is_local(url), "{url}");
+        }
+        for url in ["http://10.0.0.1:1", "http://0.0.0.0:1", "http://localhost.example:1"] {
+            assert!(!is_local(url), "{url}");
+        }
     }
 
     /// Without a flag, the scheme is optional, and errors name only the address.

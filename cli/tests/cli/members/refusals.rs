@@ -121,16 +121,8 @@ fn wiped_founder(profile: Profile) -> String {
     put(&cluster, new, "grown");
     let founder = &cluster.members[0];
     eventually("the founder refuses", || {
-        let peer = &cluster.members[new];
-        let logged = peer.log().len();
+        // In the slow profile the founder starts before its exit has reached the peer.
         wipe(founder);
-        if matches!(profile, Profile::Slow) {
-            // No packet of the peer can arrive before the founder's exit has reached the peer.
-            let is_refused = |line: &str| {
-                line.contains("no connection to a peer") && line.contains("channel=Messages")
-            };
-            until("the peer dials", || peer.log()[logged..].lines().any(is_refused));
-        }
         founder.start();
         match profile {
             // The founder listens only for a moment, and on a busy machine no peer may dial in time.

@@ -5,7 +5,7 @@
 //! | find the peer down, but each takes long | *knocking*: overlapping connects, five a second |
 //! | fail although the peer is connected to this member | a request for a [call back](super::call_back) |
 //!
-//! Knocking is for a founder that has lost its disk. It listens for 0.4 s before it creates an
+//! Knocking is for a founder that has lost its disk. It listens only briefly before it creates an
 //! empty cluster, and must get a packet in that time, however far away its peers are.
 
 use std::collections::VecDeque;

@@ -39,9 +39,30 @@ use self::steps::wait_before;
 pub use self::steps::{Decision, Obstacle, Refusal, RestoredState, Step};
 use crate::mutants::Mutant;
 
-/// How long the only founder listens for a first packet before it creates its cluster. Members dial
-/// a closed port at least five times a second, at any distance.
-pub const LISTEN_BEFORE_FOUNDING: Duration = Duration::from_millis(400);
+/// Who can dial the peer URLs of a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    /// Only processes on its own machine.
+    Machine,
+    /// Other machines too, which may be far away.
+    Network,
+}
+
+impl Reach {
+    /// How long the only founder listens for a first packet before it creates its cluster.
+    ///
+    /// Members dial a closed port at least five times a second. But the founder may have been
+    /// killed and wiped a moment ago. A distant member dials only when it has seen that exit, so
+    /// its first packet comes a round trip later, and up to 0.5 s more if it tries dead addresses.
+    #[must_use]
+    pub fn listen_before_founding(self) -> Duration {
+        match self {
+            Reach::Machine => Duration::from_millis(400),
+            Reach::Network => Duration::from_millis(1500),
+        }
+    }
+}
+
 /// How long an applicant listens before it decides. Running members dial a lost member at least
 /// every second, so by then each has at least begun to connect.
 const LISTEN_BEFORE_APPLYING: Duration = Duration::from_millis(1500);
@@ -128,8 +149,8 @@ impl Start {
 
     /// How long the process must listen for members that dial it, if it comes to that.
     #[must_use]
-    pub fn listens_for(&self) -> Duration {
-        if self.is_applicant() { LISTEN_BEFORE_APPLYING } else { LISTEN_BEFORE_FOUNDING }
+    pub fn listens_for(&self, reach: Reach) -> Duration {
+        if self.is_applicant() { LISTEN_BEFORE_APPLYING } else { reach.listen_before_founding() }
     }
 
     /// Whether the process may end up under another ID than that of its request.

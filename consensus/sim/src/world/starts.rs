@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use synod_core::{Level, Managed, NodeId, Time};
 use synod_node::start::{
-    Answer, ClusterView, Contents, Decision, Entry, Evidence, Force, Listing, Peer, Refusal,
+    Answer, ClusterView, Contents, Decision, Entry, Evidence, Force, Listing, Peer, Reach, Refusal,
     Request, SILENT_PEER_MAX, Source, Start, StateFiles, Step,
 };
 use synod_node::{
@@ -130,7 +130,8 @@ impl<S: Subject> World<S> {
         let limit = self.plan.election * elections;
         let scaled = self.now.since(pending.began).as_nanos() * SILENT_PEER_MAX.as_millis();
         let waited = Duration::from_millis((scaled / limit.as_nanos()) as u64);
-        let has_listened = waited >= pending.start.listens_for();
+        // A simulated caller's first packet has no delay, as on one machine.
+        let has_listened = waited >= pending.start.listens_for(Reach::Machine);
         let mut evidence = Evidence { waited, has_listened, ..Evidence::default() };
         if let Some(request) = witness.map(|record| record.request()) {
             let watch = pending.holder.get_or_insert(HolderWatch::new(id, request.id));

@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use synod_core::NodeId;
-use synod_net::{Identity, Inbound, PageFuture, PeerListener, Transport};
-use synod_node::start::{LISTEN_BEFORE_FOUNDING, SILENT_PEER_MAX};
+use synod_net::{Address, Identity, Inbound, PageFuture, PeerListener, Transport};
+use synod_node::start::{Reach, SILENT_PEER_MAX};
 use synod_node::{Caller, Greeting, LinkEvent, LoneFounder, MEMBERS_MAX, PeerReport, Rejection};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -96,6 +96,11 @@ impl ArrivalPort {
         self.transport.close().await;
     }
 
+    /// Who can dial a process with these peer URLs.
+    pub(crate) fn reach(urls: &[Address]) -> Reach {
+        if urls.iter().all(Address::is_local) { Reach::Machine } else { Reach::Network }
+    }
+
     /// Listens for at least `duration`, until no further member seems to dial. It is for a process
     /// that knows no peer that it could ask.
     pub(crate) async fn listen_alone(&self, duration: Duration) {
@@ -125,8 +130,9 @@ impl ArrivalPort {
         founder: LoneFounder,
     ) -> Vec<PeerReport> {
         let hosts = identity.addresses.iter().map(|address| address.host.clone()).collect();
+        let duration = ArrivalPort::reach(&identity.addresses).listen_before_founding();
         let port = ArrivalPort::open(identity, listeners, Box::new(|_, _| None), hosts);
-        port.listen_alone(LISTEN_BEFORE_FOUNDING).await;
+        port.listen_alone(duration).await;
         let reports = port.callers().iter().map(|caller| caller.report(founder)).collect();
         port.close().await;
         reports

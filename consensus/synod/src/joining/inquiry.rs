@@ -88,7 +88,7 @@ impl<'a> Inquiry<'a> {
     /// Prepares the inquiry. Nothing is sent unless the decision needs an answer.
     #[must_use]
     pub fn new(start: Start, process: Process<'a>) -> Inquiry<'a> {
-        let duration = start.listens_for();
+        let duration = start.listens_for(ArrivalPort::reach(&process.urls));
         let listening = match process.port {
             Some(port) if process.listed.is_empty() => {
                 Some(port.listen_alone(duration).boxed_local())
