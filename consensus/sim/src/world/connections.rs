@@ -358,9 +358,6 @@ impl<S: Subject> World<S> {
         if let Some(connection) = self.connection(from, to) {
             connection.receiver_life = life;
         }
-        if let Some(revert) = &mut self.node(to).revert {
-            revert.greeted_by.insert(from);
-        }
         let greeting = self.greeting(from, to);
         let mut answer = Ok(self.node(to).level);
         // All simulated files have one cluster ID, so a restore's new ID exists only in the
@@ -376,6 +373,9 @@ impl<S: Subject> World<S> {
         }
         self.schedule(from, to, Duration::ZERO, Stage::Answer(answer));
         if answer.is_ok() {
+            if let Some(revert) = &mut self.node(to).revert {
+                revert.admitted.insert(from);
+            }
             self.dial_if_down(to, from, Duration::ZERO);
         }
     }

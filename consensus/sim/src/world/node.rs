@@ -306,8 +306,8 @@ pub(super) enum Connections {
 /// The state of a machine while it runs a reverted process.
 pub(crate) struct Revert {
     pub(super) connections: Connections,
-    /// The peers that have opened a new connection to it.
-    pub(super) greeted_by: BTreeSet<NodeId>,
+    /// The peers whose new connection it has admitted. A refused connection carries no packets.
+    pub(super) admitted: BTreeSet<NodeId>,
     /// The clock of the machine before the revert.
     pub(super) true_clock: Clock,
 }

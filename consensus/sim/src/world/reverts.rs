@@ -136,7 +136,7 @@ impl<S: Subject> World<S> {
         let node = self.node(id);
         node.mounted = Mount::Stray(files.end.index, Box::new(own_volume));
         node.revert =
-            Some(Revert { connections, greeted_by: BTreeSet::new(), true_clock: node.clock });
+            Some(Revert { connections, admitted: BTreeSet::new(), true_clock: node.clock });
         node.clock = node.clock.set_to(now, clock);
         node.running = Some(copy.running);
 
@@ -170,7 +170,7 @@ impl<S: Subject> World<S> {
     /// Whether a packet is lost because it was sent on a connection from before a revert.
     pub(super) fn is_broken_by_revert(&mut self, from: NodeId, to: NodeId) -> bool {
         let Some(revert) = &self.node(to).revert else { return false };
-        !revert.has_connections() && !revert.greeted_by.contains(&from)
+        !revert.has_connections() && !revert.admitted.contains(&from)
     }
 
     /// Checks the answers of a reverted process in its last flush.

@@ -7,7 +7,7 @@ use synod_sim::disk::{Effect, Trap};
 use synod_sim::family::Finality;
 use synod_sim::faults::FaultKind;
 use synod_sim::sweep::Proceed;
-use synod_sim::trace::Recorder;
+use synod_sim::trace::{self, Filter, Recorder};
 use synod_store_sim::protocols::{ALL, MULTIPAXOS, RAFT, Simulator, World};
 
 use crate::{is_enough, run_options, seeds};
@@ -30,6 +30,21 @@ fn a_cluster_keeps_one_history() {
         assert!(report.failures.is_empty(), "{}", report.table());
     }
     assert!(missing.is_empty(), "these never happened: {missing:?}");
+}
+
+/// In this run, a reverted leader refuses a peer that has restarted since the snapshot. An
+/// acknowledgement from before the revert is still under way, and no connection is left to carry it.
+#[test]
+fn a_reverted_member_gets_nothing_from_a_peer_that_it_refuses() {
+    let options = run_options("all", 15);
+    let outcome = MULTIPAXOS.run(50_006_333, &options, Recorder::recording()).expect("it runs");
+    assert_eq!(outcome.violation, None);
+
+    let trace = trace::text(&outcome.happenings, &Filter::default());
+    let (_, after_revert) = trace.split_once("n3 is reverted").expect("the leader is reverted");
+    let (until_stop, _) = after_revert.split_once("n3 stops").expect("it notices the revert");
+    assert!(until_stop.contains("n3 refuses a connection"), "{until_stop}");
+    assert!(!until_stop.contains("n3 <= n1"), "{until_stop}");
 }
 
 /// The last entry in a machine's log files.
