@@ -11,16 +11,21 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use parking_lot::Mutex;
 use synod_node::LinkEvent;
+use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::frame::{self, HELLO_BYTES_MAX, Kind};
 use super::link::Link;
 use super::stream::PeerReader;
-use super::{Inbound, PING_EVERY, SILENCE_MAX};
+use super::{Inbound, SILENCE_MAX};
 
 /// How long a connection to a peer may be silent, or ten heartbeats if that is longer. It is then
 /// closed, and the peer is dialled again.
 const QUIET_MAX: Duration = Duration::from_secs(5);
+/// A connection is overdue after this silence, because the answer to a ping is then missing.
+const OVERDUE_AFTER: Duration = Duration::from_millis(1500);
+/// The unit in which the silence is counted.
+const SILENCE_UNIT: Duration = Duration::from_millis(500);
 
 /// The limit for the silence of a connection, for a member with this heartbeat interval. A member
 /// whose operator has asked for patience must not lose its peers sooner than by its own timeouts.
@@ -36,6 +41,8 @@ pub(super) struct Notices<'a> {
     pub(super) opened: Instant,
     /// See [`quiet_limit`].
     pub(super) quiet_limit: Duration,
+    /// Notified repeatedly while the connection is overdue, but still open.
+    pub(super) overdue: Notify,
     /// Set by the writer when a full connection takes bytes again.
     pub(super) has_drained: AtomicBool,
     /// The shortest round trip of a ping so far.
@@ -50,14 +57,14 @@ impl Notices<'_> {
         let mut buffer = BytesMut::new();
         // Releases up to 0.4 do not report progress.
         let mut reports_progress = false;
-        // The silence is counted in intervals, so that a pause of this process is only one of them.
+        // The silence is counted in units, so that a pause of this process is only one of them.
         let mut silence = Duration::ZERO;
         loop {
-            match timeout(PING_EVERY, reader.read_buf(&mut buffer)).await {
+            match timeout(SILENCE_UNIT, reader.read_buf(&mut buffer)).await {
                 Ok(Ok(0)) => return io::Error::other("the peer closed the connection"),
                 Ok(Ok(_)) => silence = Duration::ZERO,
                 Ok(Err(error)) => return error,
-                Err(_) => silence += PING_EVERY,
+                Err(_) => silence += SILENCE_UNIT,
             }
             // An older peer shows only by reading that the ping may still be on its way.
             if !reports_progress && self.has_drained.swap(false, Ordering::Relaxed) {
@@ -66,6 +73,9 @@ impl Notices<'_> {
             let limit = if reports_progress { self.quiet_limit } else { SILENCE_MAX };
             if silence >= limit {
                 return io::Error::other(format!("the peer was silent for {limit:?}"));
+            }
+            if silence >= OVERDUE_AFTER {
+                self.overdue.notify_one();
             }
             if let Err(error) = self.decode(&mut buffer, &mut reports_progress) {
                 return error;

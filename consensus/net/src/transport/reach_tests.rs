@@ -142,6 +142,18 @@ fn a_silent_connection_is_replaced() {
     });
 }
 
+/// A founder that has lost its disk during an outage would not wait until the connection is replaced.
+#[test]
+fn a_silent_peer_is_hailed_before_its_connection_is_given_up() {
+    test(async {
+        let pair = SlowPair::start().await;
+        pair.receiver_ear.callers.lock().clear();
+        pair.forgotten.lock().iter().for_each(|switch| switch.store(true, Ordering::Relaxed));
+        until(|| !pair.receiver_ear.callers.lock().is_empty()).await;
+        assert!(!pair.sender_ear.links.lock().contains(&(NodeId(2), LinkEvent::Down)));
+    });
+}
+
 /// The pings wait for over 8 s behind one message, and the connection is kept.
 #[test]
 fn a_slow_connection_is_kept() {

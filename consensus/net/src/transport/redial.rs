@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use synod_core::Rng;
 use synod_node::{DialProgress, LinkEvent};
+use tokio::sync::Notify;
 
 use super::call_back::Opener;
 use super::dial::{CallBackOrder, Connection, DialError, Dialler, Purpose, Route};
@@ -206,6 +207,7 @@ impl Redialler {
             inbound,
             opened,
             quiet_limit: self.quiet_limit,
+            overdue: Notify::new(),
             has_drained: AtomicBool::new(false),
             round_trip: Mutex::default(),
             call_back: &call_back,
@@ -222,6 +224,7 @@ impl Redialler {
                 }
                 LinkEnd::Lost(error) => RouteEnd::Failed(error.to_string()),
             },
+            never = self.side_attempts.hail_when(&notices.overdue, route, self.step_limit), if is_for_messages => match never {},
             next = dialable_route(&self.dialler, link, self.step_limit), if is_called_back => {
                 self.side_attempts.on_dialable();
                 RouteEnd::ContinueOn(next)
@@ -262,11 +265,12 @@ impl Redialler {
 
     /// Shortens the pause if the peer may be restarting, and passes a refusal on to the node.
     fn on_dial_error(&mut self, error: &DialError) {
-        // A stopped peer must be dialled often, because a founder that has lost its disk listens
-        // only briefly.
+        // A stopped or silent peer must be dialled often, because a founder that has lost its disk
+        // listens only briefly.
         let is_supplied = self.dialler.identity.security.is_supplied();
-        let may_be_restarting =
-            error.is_closed_port() || (is_supplied && matches!(error, DialError::Io(_)));
+        let may_be_restarting = error.is_closed_port()
+            || error.kind() == Some(ErrorKind::TimedOut)
+            || (is_supplied && matches!(error, DialError::Io(_)));
         if may_be_restarting && self.link.channel == Channel::Messages {
             self.backoff = self.backoff.min(CLOSED_PORT_BACKOFF_MAX);
         }

@@ -1,18 +1,21 @@
-//! Attempts to connect that run beside a link's ordinary ones, while those fail.
+//! Attempts to connect that run beside a link's ordinary ones, or beside its silent connection.
 //!
-//! | the ordinary attempts | beside them |
+//! | the link | beside it |
 //! |---|---|
-//! | find the peer down, but each takes long | *knocking*: overlapping connects, five a second |
-//! | fail although the peer is connected to this member | a request for a [call back](super::call_back) |
+//! | finds the peer down, but each attempt takes long | *knocking*: overlapping connects, five a second |
+//! | has a connection that has fallen silent | *hailing*: a handshake on a further connection, which is then closed |
+//! | fails although the peer is connected to this member | a request for a [call back](super::call_back) |
 //!
-//! Knocking is for a founder that has lost its disk. It listens only briefly before it creates an
-//! empty cluster, and must get a packet in that time, however far away its peers are.
+//! Knocking and hailing are for a founder that has lost its disk. It listens only briefly before it
+//! creates an empty cluster, and must get a packet in that time, however far away its peers are.
 
 use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -35,12 +38,13 @@ pub(super) struct SideConnection {
     pub(super) opener: Opener,
 }
 
-/// The side attempts of one link. Each set has at most one task, which yields `None` if it fails.
+/// The side attempts of one link. Each set has at most one task; `None` means that it has failed.
 pub(super) struct SideAttempts {
     dialler: Dialler,
     channel: Channel,
     call_backs: Arc<CallBacks>,
     knocking: JoinSet<Option<SideConnection>>,
+    hailing: JoinSet<()>,
     calling_back: JoinSet<Option<SideConnection>>,
     /// A connection that the link has not taken yet.
     ready: Option<SideConnection>,
@@ -57,6 +61,7 @@ impl SideAttempts {
             channel,
             call_backs,
             knocking: JoinSet::new(),
+            hailing: JoinSet::new(),
             calling_back: JoinSet::new(),
             ready: None,
             one_way_failures: 0,
@@ -123,6 +128,28 @@ impl SideAttempts {
         if took > CLOSED_PORT_BACKOFF_MAX && has_sockets && self.knocking.is_empty() {
             let knocking = knock(self.dialler.clone(), route.clone(), limit.get());
             self.knocking.spawn(async move { Some(knocking.await) });
+        }
+    }
+
+    /// Hails the peer whenever the link's connection is `overdue`.
+    ///
+    /// After an outage of the peer's machine, TCP may wait for seconds before it sends anything on
+    /// that connection. A hail outlives the connection: a founder that waits for its introduction
+    /// would take an early close for a stranger's.
+    pub(super) async fn hail_when(
+        &mut self,
+        overdue: &Notify,
+        route: &Route,
+        mut limit: StepLimit,
+    ) -> Infallible {
+        loop {
+            overdue.notified().await;
+            self.hailing.join_next().await;
+            let (dialler, route) = (self.dialler.clone(), route.clone());
+            self.hailing.spawn(async move {
+                // Only the peer learns from a hail. The link judges its own connection.
+                _ = dialler.dial(&route, Purpose::Probe, &mut limit).await;
+            });
         }
     }
 
