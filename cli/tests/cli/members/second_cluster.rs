@@ -64,12 +64,8 @@ fn restored_cluster_with_replaced_founder() -> Cluster {
     cluster
 }
 
-/// The founder refuses while the others dial it, and joins with the flags that its error names.
-#[test]
-fn a_replaced_founder_does_not_found_beside_its_restored_cluster() {
-    let cluster = restored_cluster_with_replaced_founder();
-    let founder = &cluster.members[0];
-    // It listens only for a moment, and on a busy machine no peer may dial in time.
+/// The only founder listens for a moment, and on a busy machine no peer may dial in time.
+fn start_until_refused(founder: &Member) {
     until("the founder refuses", || {
         founder.start();
         let has_refused = eventually("it refuses or serves", || match founder.take_exit() {
@@ -81,6 +77,14 @@ fn a_replaced_founder_does_not_found_beside_its_restored_cluster() {
         }
         has_refused
     });
+}
+
+/// The founder refuses while the others dial it, and joins with the flags that its error names.
+#[test]
+fn a_replaced_founder_does_not_found_beside_its_restored_cluster() {
+    let cluster = restored_cluster_with_replaced_founder();
+    let founder = &cluster.members[0];
+    start_until_refused(founder);
     founder.await_log("If it has been added again already");
 
     let entries: Vec<_> = cluster
@@ -91,6 +95,15 @@ fn a_replaced_founder_does_not_found_beside_its_restored_cluster() {
     founder.add_flags([format!("--initial-cluster={}", entries.join(","))]);
     founder.start_with("--initial-cluster-state=existing");
     holds(&cluster, 0, "before");
+
+    // After a further loss, the advice names the ID of the replacement.
+    let id: u64 = id_of(&cluster, 1, 0).parse().expect("a number");
+    wipe(founder);
+    founder.add_flags([format!("--initial-cluster={}", entries[0])]);
+    founder.add_flags(["--initial-cluster-state=new"]);
+    start_until_refused(founder);
+    founder.await_log(&format!("etcdctl member remove {id:x}"));
+    founder.await_log("synod recover --help");
 }
 
 /// If the others were down at its start, the founder raises the alert when they return. Nobody

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
+use synod_core::NodeId;
 use synod_net::{Address, PeerSecurity};
 use synod_node::start::{
     Answer, ClusterView, Decision, Evidence, Listing, Obstacle, Peer, Refusal, Reply,
@@ -180,6 +181,13 @@ impl<'a> Inquiry<'a> {
     #[must_use]
     pub fn survey(&self) -> &Survey {
         &self.survey
+    }
+
+    /// The member that the caller at this position has met at this process's address, if any.
+    #[must_use]
+    pub fn member_met_by(&self, caller: usize) -> Option<NodeId> {
+        let caller = &self.evidence.callers[caller];
+        caller.greeting.credentials?.expected_directory.map(|_| caller.to)
     }
 
     /// The description that the peer at this position has given.

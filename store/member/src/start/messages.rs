@@ -34,12 +34,16 @@ pub(super) fn describe_refusal(
             return damage.into();
         }
         Refusal::DataLost(id) => data_lost(settings, id),
-        Refusal::Expected(_) => format!(
+        // After a replacement, the flags no longer give the member's ID.
+        Refusal::Expected(caller) => format!(
             "{}. If it has been added again already, start it with \
              --initial-cluster-state=existing and the --initial-cluster that `member add` has \
              printed. To create a new cluster on purpose, stop the old members first, or use other \
              peer URLs",
-            data_lost(settings, start.request().identity.id)
+            data_lost(
+                settings,
+                inquiry.member_met_by(caller).unwrap_or(start.request().identity.id)
+            )
         ),
         Refusal::SecondCluster { peer, is_listed } => {
             let advice = if is_listed {
@@ -239,7 +243,8 @@ fn data_lost(settings: &Settings, id: NodeId) -> String {
     format!(
         "{} is empty, but member {id} has run before, and its promises and votes were lost with \
          its data: it must not vote again under its old ID. If its volume is not mounted, mount \
-         it. {}",
+         it. If the other members have no quorum without it, recover from one of them (see \
+         `synod recover --help`). {}",
         settings.data_dir.display(),
         remedy::replacement(settings, &id.to_string())
     )
