@@ -101,8 +101,11 @@ fn a_replaced_founder_does_not_found_beside_its_restored_cluster() {
     wipe(founder);
     founder.add_flags([format!("--initial-cluster={}", entries[0])]);
     founder.add_flags(["--initial-cluster-state=new"]);
-    start_until_refused(founder);
-    founder.await_log(&format!("etcdctl member remove {id:x}"));
+    // The peer that dials first may be a follower that has not met the replacement.
+    until("the advice names the replacement", || {
+        start_until_refused(founder);
+        founder.log().contains(&format!("etcdctl member remove {id:x}"))
+    });
     founder.await_log("synod recover --help");
 }
 

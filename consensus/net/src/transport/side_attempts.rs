@@ -145,7 +145,8 @@ impl SideAttempts {
         loop {
             overdue.notified().await;
             self.hailing.join_next().await;
-            let (dialler, route) = (self.dialler.clone(), route.clone());
+            let dialler = self.dialler.clone();
+            let route = route.clone();
             self.hailing.spawn(async move {
                 // Only the peer learns from a hail. The link judges its own connection.
                 _ = dialler.dial(&route, Purpose::Probe, &mut limit).await;

@@ -33,7 +33,7 @@ fn a_cluster_keeps_one_history() {
 }
 
 /// In this run, a reverted leader refuses a peer that has restarted since the snapshot. An
-/// acknowledgement from before the revert is still under way, and no connection is left to carry it.
+/// acknowledgement from before the revert is still in flight, and no connection is left to carry it.
 #[test]
 fn a_reverted_member_gets_nothing_from_a_peer_that_it_refuses() {
     let options = run_options("all", 15);
