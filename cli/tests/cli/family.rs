@@ -74,7 +74,7 @@ fn protocols_do_not_mix() {
         "protocol mismatch: the peer runs \"{}\", this member runs \"raft\"",
         other.row.name
     );
-    until("it is refused", || two.members[0].log().replace("\\", "").contains(&why));
+    until("it is refused", || two.members[0].log_so_far().replace("\\", "").contains(&why));
 }
 
 /// The test of one protocol, and how its cluster is started.

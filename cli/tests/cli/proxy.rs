@@ -22,7 +22,8 @@ use synod_rig::Program;
 use crate::common::authority::Authority;
 use crate::common::relay;
 use crate::common::{
-    CallError, Client, Cluster, Member, Process, SYNOD, base64, ended, free_ports, number, until,
+    CallError, Client, Cluster, Member, Process, SYNOD, base64, complete_log, ended, free_ports,
+    number, until,
 };
 
 /// A cluster with its keys.
@@ -71,7 +72,7 @@ impl Four {
 
 /// A running proxy, which ends when this is dropped.
 struct Proxy {
-    _process: Process,
+    process: Process,
     port: u16,
     log: PathBuf,
 }
@@ -83,13 +84,19 @@ impl Proxy {
         let mut command = proxy_command(keys, endpoints, port);
         let process =
             Process::start(command.args(extra).stderr(File::create(&log).expect("a log")));
-        Proxy { _process: process, port, log }
+        Proxy { process, port, log }
     }
 
     fn client(&self) -> Client {
         Client::at(self.port)
     }
 
+    fn complete_log(&self) -> String {
+        let client = || synod_rig::http::Client::new(([127, 0, 0, 1], self.port).into());
+        complete_log(Some(self.process.rig.id()), client, || self.log())
+    }
+
+    /// The lines that are written by now.
     fn log(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
@@ -188,7 +195,8 @@ fn a_client_is_served_and_goes_on() {
     assert!(late.next_with("compact_revision").contains(&last.to_string()));
     let why = refusal(client.call("/v3/cluster/member/list", &json!({})));
     assert!(why.contains("the proxy does not support etcdserverpb.Cluster/MemberList"), "{why}");
-    assert!(!proxy.log().contains("signed a different answer"), "nobody lied: {}", proxy.log());
+    let log = proxy.complete_log();
+    assert!(!log.contains("signed a different answer"), "nobody lied: {log}");
 }
 
 /// A member with a valid key that answers every request falsely, also unsolicited, or authenticates

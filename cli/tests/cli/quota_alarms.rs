@@ -88,7 +88,7 @@ fn the_alarm_of_a_lost_race_is_disarmed() {
         let revision =
             member.client().put("other", "small").expect("other prefixes are not affected");
         assert!(run(&cluster, &format!("compact {revision}")).0);
-        member.log().contains("disarmed the NOSPACE alarm")
+        member.log_so_far().contains("disarmed the NOSPACE alarm")
     });
 }
 

@@ -102,7 +102,9 @@ fn while_it_writes() {
     let mut count = 0;
     let mut fill_log = |times: usize| {
         let ballast = disk.crowd(0);
-        while full.log().matches("the disk is full; this member is not ready").count() < times {
+        while full.log_so_far().matches("the disk is full; this member is not ready").count()
+            < times
+        {
             client.put(&format!("k{count}"), &value(count)).expect("the others continue");
             count += 1;
             assert!(count < 500, "a disk of 64 MiB took 100 MB");
@@ -222,9 +224,9 @@ fn while_it_saves_a_snapshot() {
         // An earlier snapshot may free some space meanwhile.
         ballast.push(disk.crowd(0));
         client.call("/v3/kv/deleterange", &json!({ "key": base64("none") })).expect("it serves on");
-        member.log().contains("cannot save a snapshot")
+        member.log_so_far().contains("cannot save a snapshot")
     });
-    let saved = || member.log().matches("saved snapshot").count();
+    let saved = || member.log_so_far().matches("saved snapshot").count();
     let before = saved();
     drop(ballast);
     until("it is saved", || saved() > before && client.put("later", "1").is_ok());

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
-use crate::common::{Client, Cluster, Process, base64, number, until};
+use crate::common::{Client, Cluster, Process, base64, complete_log, number, until};
 
 /// Short timers, because each test starts a member many times. A single member cannot lose an
 /// election.
@@ -111,8 +111,10 @@ impl Specimen {
         until("the member serves or exits", || member.has_exited() || original.is_healthy());
         let status = member.rig.exit_status();
         let found = status.is_none().then(|| everything(&mut original.client()));
+        let pid = status.is_none().then(|| member.rig.id());
+        let read = || fs::read_to_string(&said).expect("a log");
+        let told = complete_log(pid, || original.http(), read);
         drop(member);
-        let told = fs::read_to_string(&said).expect("a log");
         assert!(!told.contains("panicked"), "{told}");
         match (status, found) {
             (Some(status), _) => {

@@ -143,7 +143,7 @@ fn the_event_thread_makes_no_file_call() {
     let next = certificate.with_extension("next");
     fs::copy(certificate, &next).and_then(|_| fs::rename(&next, certificate)).expect("replaced");
     for member in &members {
-        assert!(has_logged(member, "saved snapshot"), "{}", member.log());
+        until("it has saved a snapshot", || has_logged(member, "saved snapshot"));
         call(member, "/v3/kv/put", &json!({ "key": base64("k0"), "prev_kv": true }));
         call(member, "/v3/kv/range", &json!({ "key": base64("k1") }));
         call(member, "/v3/kv/range", &json!({ "key": base64("k"), "range_end": base64("l") }));

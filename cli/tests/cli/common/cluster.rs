@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use synod_rig::Program;
 
 use super::client::Client;
+use super::log::complete_log;
 use super::process::{SYNOD, ended};
 use super::wait::{eventually, until};
 
@@ -202,8 +203,7 @@ impl Drop for Cluster {
     }
 }
 
-/// A member of a [`Cluster`]. Its name, data directory, flags and log are those of the rig's
-/// member.
+/// A member of a [`Cluster`]. Its name, data directory and flags are those of the rig's member.
 pub(crate) struct Member {
     rig: Arc<synod_rig::Member>,
     /// The client port.
@@ -291,10 +291,21 @@ impl Member {
         self.rig.await_exit().expect("the member exits")
     }
 
+    /// All that the member has logged before this call. It must serve clients, or have exited.
+    #[track_caller]
+    pub(crate) fn log(&self) -> String {
+        complete_log(self.rig.pid(), || self.rig.http(), || self.rig.log())
+    }
+
+    /// The lines that are written by now; the latest may be missing. It is for polling.
+    pub(crate) fn log_so_far(&self) -> String {
+        self.rig.log()
+    }
+
     /// Waits until the log contains a text.
     #[track_caller]
     pub(crate) fn await_log(&self, text: &str) {
-        until(&format!("{} logs '{text}'", self.name), || self.log().contains(text));
+        until(&format!("{} logs '{text}'", self.name), || self.log_so_far().contains(text));
     }
 
     /// The process ID.

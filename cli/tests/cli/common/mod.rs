@@ -10,6 +10,7 @@ mod client;
 mod cluster;
 pub(crate) mod grpc;
 pub(crate) mod load;
+mod log;
 mod process;
 pub(crate) mod relay;
 pub(crate) mod shell;
@@ -26,6 +27,7 @@ pub(crate) use synod_rig::http::{CallError, base64, number};
 
 pub(crate) use self::client::Client;
 pub(crate) use self::cluster::{Cluster, Member, Profile, SLOW_HEARTBEAT, free_ports};
+pub(crate) use self::log::complete_log;
 pub(crate) use self::process::{Process, SYNOD, ended, quiet, synod};
 pub(crate) use self::wait::{PATIENCE, eventually, until};
 

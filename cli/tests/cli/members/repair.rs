@@ -236,7 +236,7 @@ fn a_value_without_a_copy_is_named() {
     let member = &cluster.members[0];
     until("it is named", || {
         assert!(member.client().read("k0").is_err());
-        member.log().contains("'k0' at revision")
+        member.log_so_far().contains("'k0' at revision")
     });
     until("it is counted", || member.metric("synod_values_lost") == Some(1));
     until("another is read", || member.client().read("k1").ok() == Some(Some(base64(value(1)))));

@@ -39,7 +39,7 @@ fn values_come_from_the_own_log() {
         spoil(member, "values-", "truncated");
         assert_eq!(absent(&cluster), [0; 0]);
         until("the file is replaced", || {
-            !damaged[0].exists() && member.log().contains("saved snapshot")
+            !damaged[0].exists() && member.log_so_far().contains("saved snapshot")
         });
         member.kill();
         cluster.revive(0);

@@ -293,7 +293,7 @@ fn a_late_founder_joins_but_empty_founders_refuse() {
     cluster.members.iter().for_each(|member| member.start_with("--auto-replace"));
     // The first member that refuses leaves the others waiting for it.
     until("a member refuses", || {
-        cluster.members.iter().any(|member| member.log().contains(HOLDS_A_BACKUP))
+        cluster.members.iter().any(|member| member.log_so_far().contains(HOLDS_A_BACKUP))
     });
     assert!(cluster.members.iter().all(|member| !member.data.join("member/identity").exists()));
 }

@@ -47,7 +47,7 @@ fn etcd_and_synod_cannot_be_mixed() {
     assert!(!status.success() && is_explained(&said) && said.contains("cannot be mixed"), "{said}");
 
     member.start();
-    until("the member warns", || is_explained(&member.log()));
+    until("the member warns", || is_explained(&member.log_so_far()));
     until("the peer port answers", || Client::at(member.peer).page("/raft/probing").is_ok());
     member.await_log("a member of etcd is connecting");
 }
@@ -69,7 +69,7 @@ fn discovery_outlasts_its_service() {
         &["--log-level=warn", "--initial-cluster=", "--discovery-token=t", &endpoints],
     );
 
-    let retries = |cluster: &Cluster| cluster.members[0].log().matches("retrying").count();
+    let retries = |cluster: &Cluster| cluster.members[0].log_so_far().matches("retrying").count();
     cluster.members[0].start();
     until("the member retries", || retries(&cluster) > 0);
     service.revive(0);

@@ -40,7 +40,7 @@ fn filled() -> Cluster {
     let mut client = cluster.members[0].client();
     (0..200).for_each(|number| _ = client.put(&format!("k{number}"), &value(number)).expect("put"));
     until("snapshots name the files", || {
-        cluster.members[0].log().matches("saved snapshot").count() >= 3
+        cluster.members[0].log_so_far().matches("saved snapshot").count() >= 3
     });
     cluster.members[0].kill();
     cluster.revive(0);

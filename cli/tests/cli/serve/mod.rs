@@ -17,8 +17,8 @@ use crate::common::{
 fn one_member_remembers() {
     let cluster = Cluster::start(1, &[]);
     let first = cluster.members[0].client().put("a", "1").expect("put");
+    cluster.members[0].await_log("ready to serve client requests");
     assert!(cluster.members[0].terminate().success(), "{}", cluster.members[0].log());
-    assert!(cluster.members[0].log().contains("ready to serve client requests"));
     cluster.revive(0);
     let mut client = cluster.members[0].client();
     assert_eq!(client.read("a").expect("read"), Some(base64("1")));
@@ -58,7 +58,7 @@ fn the_system_chooses_the_port() {
     member.start();
     // The last line may be incomplete.
     let lines = || -> Vec<serde_json::Value> {
-        let log = member.log();
+        let log = member.log_so_far();
         let complete = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
         complete.map(|line| serde_json::from_str(line).expect("JSON")).collect()
     };
@@ -72,8 +72,10 @@ fn the_system_chooses_the_port() {
     client.put("a", "1").expect("put");
     let members = client.call("/v3/cluster/member/list", &serde_json::json!({})).expect("a list");
     assert_eq!(members["members"][0]["clientURLs"][0], address);
+    until("the put is logged", || {
+        lines().iter().any(|line| line["method"] == "/etcdserverpb.KV/Put")
+    });
     let log = lines();
-    assert!(log.iter().any(|line| line["method"] == "/etcdserverpb.KV/Put"), "{log:?}");
     assert!(
         log.iter().all(|line| line["caller"].as_str().is_some_and(|at| at.contains(".rs:"))),
         "{log:?}"
@@ -196,7 +198,7 @@ fn strangers_are_refused_on_both_sides() {
         until("it logs a refusal", || {
             ["refused a peer's connection", "the peer refused"]
                 .iter()
-                .any(|text| member.log().contains(text))
+                .any(|text| member.log_so_far().contains(text))
         });
     }
     assert!(!cluster.members[0].is_healthy(), "a majority of strangers is none");
