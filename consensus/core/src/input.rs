@@ -102,12 +102,12 @@ pub enum Hint {
     Pace(Pace),
 }
 
-/// The delay of the voters' disks, by which a protocol lengthens its timeouts. Healthy disks count
-/// as zero.
+/// The delay of the voters' disks and links, by which a protocol lengthens its timeouts. Healthy
+/// disks and short links count as zero.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Pace {
-    /// The time for one sync at the slowest member of the fastest quorum. It is also raised while
-    /// elections keep failing, which allows for slow links.
+    /// The time for one sync and one round trip in the fastest quorum. It is also raised while
+    /// elections keep failing.
     pub quorum: Duration,
     /// The time for one sync in the fastest quorum without this replica; [`Duration::MAX`] if there
     /// is no such quorum. It shows a slow leader whether the others would do better.

@@ -29,8 +29,8 @@ pub struct Credentials {
     pub has_quorum: bool,
     /// The sender's exchanges with the receiver; `None` if its release does not count them.
     pub exchanges: Option<ExchangeCounts>,
-    /// Whether the sender has had no quorum lately, so that it may have missed a forced recovery.
-    /// It is false from older releases.
+    /// Whether the sender may have missed a forced recovery, so that it cannot vouch for the
+    /// cluster. It is false from older releases.
     pub is_out_of_touch: bool,
 }
 

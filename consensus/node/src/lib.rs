@@ -19,7 +19,7 @@
 //! |---|---|
 //! | `history` | what follows a wiped, copied or restored data directory |
 //! | `liveness` | which peers are reachable, when to elect early, whether the member is isolated |
-//! | `pace`, `placement` | how long elections wait for slow disks; when leadership moves |
+//! | `pace`, `placement` | how long elections wait for slow disks and links; when leadership moves |
 //! | `leases` | when a renewal is acknowledged, and when leases may be revoked |
 //! | `succession` | how members are replaced, promoted and scaled |
 //! | `witness` | when one of two voters may decide alone |
@@ -33,6 +33,7 @@
 //! | `waiters`, `numbered`, `command_numbers` | waiting clients |
 //! | `message`, `beat`, `claim`, `exchanges`, `rejection` | what members send each other |
 //! | [`start`], `caller` | whether and how a process begins, before it has a node |
+//! | [`timers`] | how long a start waits on silence, and how often peers dial it |
 //! | `started_run`, `runs`, `forced`, `run_files` | what a directory records of its starts |
 //! | `routes` | which of a peer's several addresses to use |
 //! | `workers`, `disk_watch` | what the log and the snapshots write, and how long that takes |
@@ -74,6 +75,7 @@ pub mod start;
 mod started_run;
 mod status;
 mod succession;
+pub mod timers;
 mod vacancy;
 mod view;
 mod waiters;

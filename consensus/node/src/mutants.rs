@@ -40,6 +40,16 @@ synod_core::thread_mutants! {
     AsksOnlyFounders,
     /// A start takes a peer that has not answered yet for absent.
     SilenceMeansAbsence,
+    /// The only founder creates its cluster while a caller has yet to introduce itself.
+    IgnoresUnknownCaller,
+    /// A restarted majority waits 30 s for a dead machine.
+    WaitsLongForSilence,
+    /// An added member waits for a dead machine as long as a founder does.
+    JoinerWaitsLong,
+    /// The turns and retries of candidates are as short as on one machine, at any distance.
+    ElectionsIgnoreRoundTrip,
+    /// A single call of an unrelated cluster raises the critical alert.
+    AlertsAtEveryStranger,
     /// A cluster that dials a reused address counts as this member's earlier cluster.
     BelievesStrangers,
     /// A restarted majority serves before it has heard from a member that was forced to continue

@@ -1,12 +1,13 @@
-//! Slow is not dead: how long the voters' disks take at present, so that the protocol waits for
-//! them.
+//! Slow is not dead: how long the voters' disks and links take at present, so that the protocol
+//! waits for them.
 //!
-//! A vote needs a sync. If syncs take longer than the election timeout, every election would time
-//! out before its votes arrive, and the cluster would never get a leader.
+//! A vote needs a sync and a round trip. If they take longer than the timers allow, each attempt is
+//! cut short by the next, and the cluster gets a leader late or never.
 //!
-//! Every beat carries its sender's disk delay. An election needs only the fastest quorum, so one
-//! hanging disk delays nothing. Slow links cannot be measured that way; for them the allowance
-//! grows while a connected quorum has no leader.
+//! Every beat carries its sender's disk delay, and the host measures the round trips of its pings.
+//! An election needs only the fastest quorum, so one hanging disk or one distant voter delays
+//! nothing. For delays that neither shows, the allowance grows while a connected quorum has no
+//! leader.
 
 use std::time::Duration;
 
@@ -35,7 +36,7 @@ pub(crate) struct PaceWatch {
 }
 
 impl PaceWatch {
-    /// The time that the protocol allows for a step that needs a quorum's disks.
+    /// The time that the protocol allows for a step that needs a quorum's disks and links.
     pub(crate) fn quorum_delay(&self) -> Duration {
         self.pace.quorum
     }
@@ -44,7 +45,12 @@ impl PaceWatch {
     /// for all disks.
     pub(crate) fn judge_by_own_disk(&mut self, view: &View, out: &mut Effects) {
         let delay_max = view.settings.election_timeout * DELAY_ELECTIONS_MAX;
-        let quorum = unless_healthy(view, view.disk.delay(view.now)).min(delay_max);
+        // Any member may propose, and the others must not take its slot over before it has finished.
+        // So the most distant member counts. Half its round trip is enough, because the protocol
+        // allows for five such steps, and the two phases take four.
+        let round_trips = view.roster.latest().all().map(|id| round_trip(view, id));
+        let one_way = round_trips.max().unwrap_or_default() / 2;
+        let quorum = (unless_healthy(view, view.disk.delay(view.now)) + one_way).min(delay_max);
         mutant!(ElectionsIgnoreSlowness => let quorum = Duration::ZERO);
         if quorum != self.pace.quorum {
             self.pace.quorum = quorum;
@@ -56,7 +62,10 @@ impl PaceWatch {
     pub(crate) fn judge(&mut self, view: &View, liveness: &Liveness, out: &mut Effects) {
         let timeout = view.settings.election_timeout;
         let fastest = fastest_quorum(view, liveness, None);
-        let for_disks = fastest.unwrap_or_default().min(timeout * DELAY_ELECTIONS_MAX);
+        let for_disks = fastest.unwrap_or_default();
+        let round_trip_of = |id| liveness.reaches(view, id).then(|| round_trip(view, id));
+        let for_links = view.quorum().shortest_delay(round_trip_of).unwrap_or_default();
+        let measured = for_disks.saturating_add(for_links).min(timeout * DELAY_ELECTIONS_MAX);
 
         let is_electing =
             fastest.is_some() && view.status.coordinator.is_none() && !liveness.is_isolated();
@@ -67,11 +76,11 @@ impl PaceWatch {
         }
         let age = self.electing_since.map_or(Duration::ZERO, |since| view.now.since(since));
         self.log_long_election(age, for_disks, timeout);
-        // The allowance for slow links begins after four election timeouts without a leader, and
+        // The allowance for other delays begins after four election timeouts without a leader, and
         // then grows by a sixteenth of the further time.
-        let for_links = (age.saturating_sub(timeout * 4) / 16).min(timeout * GROWTH_ELECTIONS_MAX);
+        let guessed = (age.saturating_sub(timeout * 4) / 16).min(timeout * GROWTH_ELECTIONS_MAX);
 
-        let quorum = for_disks.max(for_links);
+        let quorum = measured.max(guessed);
         mutant!(ElectionsIgnoreSlowness => let quorum = Duration::ZERO);
         // A leader with a slow disk should step down only if the others would do better.
         // `Duration::MAX` says that they have no quorum without this member.
@@ -123,7 +132,13 @@ fn fastest_quorum(view: &View, liveness: &Liveness, without: Option<NodeId>) -> 
     Some(unless_healthy(view, delay))
 }
 
-/// Rounds the delay of a healthy disk down to zero: the ordinary timeouts cover it.
+/// The round trip to a member; zero if it is near.
+fn round_trip(view: &View, id: NodeId) -> Duration {
+    mutant!(ElectionsIgnoreRoundTrip => return Duration::ZERO);
+    unless_healthy(view, view.roster.round_trip(id))
+}
+
+/// Rounds the delay of a healthy disk or a short link down to zero: the ordinary timeouts cover it.
 fn unless_healthy(view: &View, delay: Duration) -> Duration {
     if delay < view.settings.heartbeat / 2 { Duration::ZERO } else { delay }
 }
@@ -149,6 +164,24 @@ mod tests {
             watch.judge(view, &liveness, out);
         });
         watch.pace
+    }
+
+    /// Elections allow for the round trip to the nearest quorum, and Paxos for the farthest member.
+    #[test]
+    fn round_trips_set_the_pace() {
+        for (millis, with_leader, without) in
+            [([1, 40], 0, 0), ([1, 200], 0, 100), ([200, 300], 200, 150)]
+        {
+            let mut node = Fixture::member(A);
+            for (peer, millis) in [B, C].into_iter().zip(millis) {
+                node.roster.set_round_trip(peer, Duration::from_millis(millis));
+            }
+            let mut watch = PaceWatch::default();
+            node.drive(|view, out| watch.judge(view, &Liveness::default(), out));
+            assert_eq!(watch.quorum_delay().as_millis(), with_leader, "{millis:?}");
+            node.drive(|view, out| watch.judge_by_own_disk(view, out));
+            assert_eq!(watch.quorum_delay().as_millis(), without, "{millis:?}");
+        }
     }
 
     /// Elections wait for the fastest quorum, up to a limit, and not for a single hanging disk.

@@ -90,11 +90,12 @@ impl LinkEvent {
 /// What the attempts to connect to a peer have shown, while there is no connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DialProgress {
-    /// The peer has neither answered nor refused in good time. It may be far away.
+    /// The peer has neither answered nor refused in good time. It may be far away, or its name
+    /// may not resolve at present.
     Slow,
     /// The network reports that the peer's host cannot be reached at present.
     HostDown,
-    /// The peer or its host refuses the connection, or its name does not exist.
+    /// The peer or its host refuses the connection.
     Absent,
 }
 
@@ -105,6 +106,8 @@ struct Link {
     since: Time,
     /// When the peer last responded.
     heard: Time,
+    /// The round trip of the last ping; zero before the first answer.
+    round_trip: Duration,
 }
 
 /// What a node knows of the members.
@@ -397,7 +400,8 @@ impl Roster {
     pub(crate) fn on_link(&mut self, now: Time, peer: NodeId, event: LinkEvent) {
         match event {
             LinkEvent::Up(level) => {
-                self.links.insert(peer, Link { since: now, heard: now });
+                self.links
+                    .insert(peer, Link { since: now, heard: now, round_trip: Duration::ZERO });
                 let previous = self.announced.insert(peer, level);
                 self.is_dirty |= previous != Some(level);
             }
@@ -406,7 +410,8 @@ impl Roster {
                 let steady =
                     self.links.get(&peer).filter(|link| now.since(link.heard) <= self.steady_after);
                 let since = steady.map_or(now, |link| link.since);
-                self.links.insert(peer, Link { since, heard: now });
+                self.links
+                    .insert(peer, Link { since, heard: now, round_trip: self.round_trip(peer) });
             }
             LinkEvent::Down
             | LinkEvent::Gone
@@ -416,6 +421,17 @@ impl Roster {
                 self.links.remove(&peer);
             }
         }
+    }
+
+    pub(crate) fn set_round_trip(&mut self, peer: NodeId, round_trip: Duration) {
+        if let Some(link) = self.links.get_mut(&peer) {
+            link.round_trip = round_trip;
+        }
+    }
+
+    /// The round trip to the member `id`; zero if there is no connection.
+    pub(crate) fn round_trip(&self, id: NodeId) -> Duration {
+        self.links.get(&id).map_or(Duration::ZERO, |link| link.round_trip)
     }
 
     /// Whether this member can send to the member `id`. It always can to itself.

@@ -92,13 +92,15 @@ fn describe_mistake(
             format!("{directory} is empty, and `force_new_cluster` needs the data of a member")
         }
         Refusal::ForceBesidePeer(peer) => format!(
-            "the node at {} is running, and would continue without this one; stop it permanently, \
-             or start without `force_new_cluster`",
+            "the node at {} is running, and `force_new_cluster` is only for a cluster whose other \
+             nodes are all down. To rejoin that node, start without it. To use a copy of a data \
+             directory elsewhere, restore a backup with `restore_from` instead",
             survey.0[peer].0.authority()
         ),
         Refusal::ForceBesideHolder => {
             "the other node still writes to the witness, so it is serving; \
-             repair the link and start without `force_new_cluster`, or stop that node permanently. \
+             repair the link and start without `force_new_cluster`. To use a copy of a data \
+             directory elsewhere, restore a backup with `restore_from` instead. \
              `witness_ignore_holder` overrides this"
                 .to_owned()
         }

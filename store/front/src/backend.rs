@@ -201,6 +201,11 @@ pub trait Backend: Send + Sync + 'static {
         Box::pin(std::future::ready(None))
     }
 
+    /// Whether the client ports are served. The metrics port is served earlier in a start.
+    fn admits_clients(&self) -> bool {
+        true
+    }
+
     /// Whether this member's writes wait or are refused for lack of disk space.
     fn is_disk_full(&self) -> bool {
         false

@@ -23,7 +23,7 @@
 //! | [`contract`] | the table of each protocol's guarantees |
 //! | `member`, `listeners` | start and shutdown; the ports |
 //! | `layout`, `identity_file`, `identity`, `open` | the data directory, whose it is, and what a replica starts with |
-//! | `start` | whether and how the member starts |
+//! | `start`, `gate` | whether and how the member starts; when it admits clients |
 //! | `replace` | admitting a process without data, and scaling |
 //! | `second_cluster` | a second cluster that no peer's call reveals |
 //! | `pacing` | when watchers are woken |
@@ -40,6 +40,7 @@ pub mod chain;
 mod cold_reads;
 mod error;
 mod flag;
+mod gate;
 mod identity;
 mod identity_file;
 mod layout;

@@ -25,7 +25,7 @@ use synod_net::{PeerSecurity, TlsPort};
 use synod_proxy::testimony::signer::AnswerSigner;
 use synod_replica::{CompactionPolicy, Halt, Limits};
 use tokio::runtime;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::config::Settings;
@@ -37,14 +37,15 @@ use crate::node::decoding::Decoding;
 use crate::node::machine::SharedMachine;
 use crate::node::service::{StoreService, known_peers};
 use crate::node::space::{self, Sealer};
-use crate::node::{Handle, corruption, housekeeping, root_user, scrub, value_repair};
+use crate::node::{Handle, corruption, housekeeping, scrub, value_repair};
 use crate::open::{OpenedStorage, continue_alone, distrust_state, open, options_of};
 use crate::protocol;
 use crate::replace::{self, join_handler::JoinHandler};
 use crate::second_cluster::listed_peers::{self, ListedPeers};
+use crate::second_cluster::lone_founder;
 use crate::start::{Launch, Starter};
 use crate::stop::{STOP_MAX, StopRequest, Stopper};
-use crate::{remedy, take_over};
+use crate::{gate, remedy, take_over};
 
 /// How long requests in flight may take after the member was asked to stop. Their connections are
 /// then closed.
@@ -314,11 +315,10 @@ async fn serve(
     has_run.set(true);
 
     // 7. Serve clients, and start the background tasks.
-    let (check_passed, checked) = watch::channel(false);
-    let initial_check = admit_clients(settings, &node, &security, check_passed);
+    let initial_check = become_ready(settings, &node, &security, client_port, ready);
     let tracer = start_tracer(settings)?;
-    let mut serving = serve_clients(settings, &node, &checked, tracer.clone(), client_ports);
-    let mut tasks = start_tasks(settings, &node, client_port, ready);
+    let mut serving = serve_clients(settings, &node, tracer.clone(), client_ports);
+    let mut tasks = start_tasks(settings, &node);
     tasks.spawn(space::give_back(node.clone(), files, decoding));
     tasks.spawn(scrub::run(
         node.clone(),
@@ -330,6 +330,7 @@ async fn serve(
     tasks.spawn(value_repair::run(node.clone(), peers_can_repair.then_some(repair_inbox)));
     tasks.spawn(corruption::watch(node.clone(), settings.upkeep.corruption, security.clone()));
     tasks.spawn(ListedPeers::new(settings, &security).watch(node.clone()));
+    tasks.spawn(lone_founder::warn_when_grown(settings, node.clone()));
     if let Some(pending) = backup_check.pending {
         tasks.spawn(pending.finish(node.clone()));
     }
@@ -490,27 +491,28 @@ fn peer_pages(node: Handle, join_handler: JoinHandler) -> engine::Pages {
     Box::new(move |path, query| node.page(&join_handler, path, query))
 }
 
-/// Lets clients in through `passed`, once the node is open, and `--initial-corrupt-check` and
-/// `--root-password` are satisfied. Returns only if the check for corruption fails.
-async fn admit_clients(
+/// Opens the [gate] for clients, and then announces that the member is ready. Returns only if the
+/// check for corruption fails.
+async fn become_ready(
     settings: &Settings,
     node: &Handle,
     security: &PeerSecurity,
-    passed: watch::Sender<bool>,
+    client_port: u16,
+    ready: Ready,
 ) -> Result<(), String> {
-    // Clients have to wait until the state is no older than before the restart.
-    if node.opened().await {
-        if settings.upkeep.corruption.at_start {
-            corruption::check_first(node, security).await?;
+    if gate::admit_clients(settings, node, security).await? && gate::await_publication(node).await {
+        // Scripts and tests that start an etcd wait for these lines.
+        tracing::info!(name = settings.name, "published this member to the cluster");
+        tracing::info!(
+            version = synod_front::service::ETCD_VERSION,
+            "enabled capabilities for version"
+        );
+        let addresses = format_urls(&settings.ports.clients, client_port).join(",");
+        tracing::info!(address = addresses, "ready to serve client requests");
+        if let Some(sender) = ready.lock().take() {
+            // The receiver may be gone.
+            let _ = sender.send(());
         }
-        // A restart invalidates login tokens, including those that the replay of the log has just
-        // recreated.
-        node.store().write().tokens_mut().clear();
-        if let Some(password) = &settings.root_password {
-            let cost = settings.serving.calls.auth.bcrypt_cost;
-            root_user::ensure_authentication(node, password, cost).await;
-        }
-        passed.send_replace(true);
     }
     std::future::pending().await
 }
@@ -585,11 +587,10 @@ fn attributes(settings: &Settings, membership: &Membership, client_port: u16) ->
     }
 }
 
-/// Starts one task for each port. Client ports are served once `checked` is true.
+/// Starts one task for each port. Client ports are served once the [gate] admits clients.
 fn serve_clients(
     settings: &Settings,
     node: &Handle,
-    checked: &watch::Receiver<bool>,
     tracer: Option<Arc<Tracer>>,
     ports: ClientPorts,
 ) -> JoinSet<()> {
@@ -629,10 +630,9 @@ fn serve_clients(
         for listener in listeners {
             let node = node.clone();
             let front = front.clone();
-            let mut checked = checked.clone();
             serving.spawn(async move {
-                // Metrics are available during the start. The wait fails if the member stops.
-                if scope != Scope::Metrics && checked.wait_for(|checked| *checked).await.is_err() {
+                // Metrics are available during the start.
+                if scope != Scope::Metrics && !node.admitted_clients().await {
                     return;
                 }
                 synod_front::listener::serve_listener(front, listener, node.stopping()).await;
@@ -643,27 +643,10 @@ fn serve_clients(
 }
 
 /// Starts the background tasks of the node; they end when the set is dropped.
-fn start_tasks(settings: &Settings, node: &Handle, client_port: u16, ready: Ready) -> JoinSet<()> {
+fn start_tasks(settings: &Settings, node: &Handle) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    let mut published = node.engine().signals();
-    let addresses = format_urls(&settings.ports.clients, client_port).join(",");
-    let name = settings.name.clone();
-    tasks.spawn(async move {
-        if published.wait_for(|signals| signals.is_published).await.is_ok() {
-            // Scripts and tests that start an etcd wait for this line.
-            tracing::info!(name, "published this member to the cluster");
-            tracing::info!(
-                version = synod_front::service::ETCD_VERSION,
-                "enabled capabilities for version"
-            );
-            tracing::info!(address = addresses, "ready to serve client requests");
-            if let Some(sender) = ready.lock().take() {
-                // The receiver may be gone.
-                let _ = sender.send(());
-            }
-        }
-    });
     tasks.spawn(housekeeping::keep_quota(node.clone(), settings.upkeep.quota_bytes.unwrap_or(0)));
+    tasks.spawn(housekeeping::watch_disk(node.clone()));
     tasks.spawn(housekeeping::disarm_needless_alarms(node.clone()));
     tasks.spawn(housekeeping::compact(node.clone(), settings.upkeep.compaction));
     tasks

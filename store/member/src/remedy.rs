@@ -50,6 +50,15 @@ fn after_exclusion(settings: &Settings, why: Exclusion) -> String {
     }
 }
 
+/// The sentence on creating another cluster from a copy of a member's directory.
+pub(crate) fn separate_cluster(settings: &Settings) -> String {
+    format!(
+        "If this directory is a copy, as for a staging cluster, save its data with `synod recover \
+         {} --save FILE`, and create a separate cluster with `synod snapshot restore FILE`",
+        settings.data_dir.display()
+    )
+}
+
 /// The sentence on replacing the member with this ID.
 pub(crate) fn replacement(settings: &Settings, id: &str) -> String {
     let name = &settings.name;

@@ -93,3 +93,21 @@ fn an_unread_notify_socket_does_not_prevent_the_stop() {
     assert!(member.terminate().success(), "{}", member.log());
     assert!(member.log().contains("it does not read its socket"), "{}", member.log());
 }
+
+/// etcdctl 3.4 takes a linearizable read for health, so a lone member refuses it while no write
+/// can succeed. Serializable reads continue.
+#[test]
+fn a_hung_disk_fails_linearizable_reads() {
+    if !installed_or_skip("strace", "--version") {
+        return;
+    }
+    let cluster = Cluster::start(1, &[]);
+    let member = &cluster.members[0];
+    let hung = member.slow_disk(Duration::from_secs(600)).expect("strace attaches");
+    assert!(member.client().put("a", "1").is_err());
+    until("the read fails", || member.client().read("health").is_err());
+    let local = serde_json::json!({ "key": base64("health"), "serializable": true });
+    member.client().call("/v3/kv/range", &local).expect("a local read");
+    drop(hung);
+    until("the read works again", || member.client().read("health").is_ok());
+}

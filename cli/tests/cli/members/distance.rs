@@ -2,12 +2,15 @@
 //! as far from the members as the members are from each other.
 
 use std::fs;
+use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use synod_rig::slow::{LOOKUP, ROUND_TRIP};
 
 use super::{holds, id_of, list, put, side_by_side, url};
-use crate::common::{Cluster, Member, Profile, SYNOD, ended, has_slow_profile, quiet, until};
+use crate::common::{
+    Cluster, Member, Profile, SYNOD, base64, ended, has_slow_profile, quiet, until,
+};
 
 /// Prints the addresses of a name, and how long the lookup and a connect to each address take.
 const PROBE: &str = r#"
@@ -152,7 +155,7 @@ fn a_wiped_member_replaces_itself() {
 fn a_pair_fails_over_with_its_witness() {
     let cluster = Cluster::prepare_in(Profile::Slow, 2, &[]);
     let machine = cluster.rig().add_machine("witness").expect("a machine");
-    let certificate = &machine.certificate;
+    let certificate = machine.certificate.as_ref().expect("the slow profile has TLS");
     let mut command = machine.command(SYNOD);
     command.args(["witness", &format!("--listen-url=https://{}:2381", machine.address)]);
     command.arg("--data-dir").arg(cluster.directory().join("witness"));
@@ -173,4 +176,21 @@ fn a_pair_fails_over_with_its_witness() {
     cluster.members[leader].kill();
     put(&cluster, 1 - leader, "alone");
     holds(&cluster, 1 - leader, "before");
+}
+
+/// The other members of basic Paxos take an open slot over after 200 ms. They must not do that to
+/// a distant proposer, which needs two round trips for it.
+#[test]
+fn distant_members_of_basic_paxos_write() {
+    let program = synod_rig::Program::synod(SYNOD).with_flags(["--protocol=paxos"]);
+    let latency = synod_rig::Latency { delay: Duration::from_millis(200), ..Default::default() };
+    let cluster =
+        synod_rig::Cluster::builder(&program, 3).relayed(latency).prepare().expect("a cluster");
+    cluster.set_local_members(2);
+    cluster.start_all().expect("the members start");
+    cluster.await_ready().expect("the members serve");
+    let put = json!({ "key": base64("seat") });
+    for _ in 0..3 {
+        cluster.member(2).http().call("/v3/kv/put", &put).expect("the distant member writes");
+    }
 }

@@ -33,13 +33,14 @@ fn the_old_majority_waits_for_a_distant_survivor() {
     survivor.pause();
     old.iter().for_each(Member::start);
     holds(&cluster, 1, "before");
-    old[0].await_log("waiting for peers before forming a quorum");
-    let is_acknowledged = old[0].client().put("late", "x").is_ok();
-    // On a very busy machine the wait may be over.
-    let has_given_up = old.iter().any(|member| member.log().contains("have stayed silent"));
-    assert!(!is_acknowledged || has_given_up);
+    old[0].await_log("before forming a quorum");
     survivor.resume();
     old.iter().for_each(stops_as_removed);
+    // On a very busy machine the wait may have been over.
+    let has_given_up = old.iter().any(|member| member.log().contains("have stayed silent"));
+    let log = old[0].log();
+    let (_, last_run) = log.rsplit_once("starting a member").expect("it has started");
+    assert!(has_given_up || !last_run.contains("elected leader"), "{last_run}");
 }
 
 /// One old member cannot create a file, and the other cannot write at all for a while. Both still
@@ -91,7 +92,7 @@ fn a_leftover_flag_does_not_force_again() {
         let warnings = survivor.log().matches(IGNORED).count();
         cluster.kill_all();
         survivor.start();
-        until("the flag is ignored", || survivor.log().matches(IGNORED).count() > warnings);
+        until("the flag is ignored", || survivor.log_so_far().matches(IGNORED).count() > warnings);
         cluster.members[new].start();
         assert_eq!(list(&cluster, new).len(), 2);
 

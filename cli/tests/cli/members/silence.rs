@@ -2,10 +2,9 @@
 //! paused member stands for one that is far away.
 
 use std::fs;
-use std::io::Write;
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 
-use synod_rig::Port;
+use synod_rig::{Port, http};
 
 use super::{holds, put};
 use crate::common::{Cluster, Member, until};
@@ -27,7 +26,7 @@ fn wipe(member: &Member) {
 fn await_wait(member: &Member, step: &str, peer: &Member) {
     let waiting = format!("waiting for peers before {step}");
     let names_peer = |line: &str| line.contains(&waiting) && line.contains(&peer.peer_url);
-    until(&waiting, || member.log().lines().any(names_peer));
+    until(&waiting, || member.log_so_far().lines().any(names_peer));
 }
 
 /// Two wiped founders are a majority. They wait for the third, and refuse once it has answered.
@@ -64,7 +63,10 @@ fn a_forced_start_waits_for_silent_members() {
     forced.start();
     others.iter().for_each(|member| member.resume());
     assert!(!forced.await_exit().success());
-    assert!(forced.log().contains("another member of this cluster is running"));
+    let error = forced.log_tail(1);
+    assert!(error.contains("another member of this cluster is running"), "{error}");
+    // The directory may be a copy, and the running members are then those of production.
+    assert!(error.contains("--save FILE") && !error.contains("stop "), "{error}");
     put(&cluster, 1, "after");
     holds(&cluster, 2, "before");
 }
@@ -74,38 +76,98 @@ fn a_forced_start_waits_for_silent_members() {
 fn founders_continue_without_a_peer_that_stays_silent() {
     let cluster = Cluster::prepare(3, &[]);
     let [silent, founders @ ..] = &cluster.members[..] else { unreachable!() };
-    let _accepts_nothing = std::net::TcpListener::bind(("127.0.0.1", silent.peer)).expect("free");
+    let _accepts_nothing = TcpListener::bind(("127.0.0.1", silent.peer)).expect("free");
     founders.iter().for_each(Member::start);
-    founders[0].await_log("peers have stayed silent for 30s");
+    founders[0].await_log("peers have stayed silent");
     put(&cluster, 1, "key");
 }
 
-/// The only founder waits for a connection that has begun, which may be a distant member's. If
-/// that caller gives up, the founder listens for its next attempt.
+/// A health check that always holds a connection to the peer port does not keep the only founder
+/// from starting.
 #[test]
-fn the_only_founder_waits_for_a_caller() {
+fn the_only_founder_starts_beside_a_silent_caller() {
     let cluster = Cluster::prepare(1, &[]);
     let founder = &cluster.members[0];
-    // The connection must arrive in the short time for which the founder listens.
-    let caller = crate::common::eventually("the founder waits", || {
-        founder.kill();
-        _ = fs::remove_dir_all(&founder.data);
-        founder.start();
-        let mut caller = loop {
-            if let Ok(stream) = TcpStream::connect(("127.0.0.1", founder.peer)) {
-                break stream;
-            }
-            assert!(founder.is_running(), "{}", founder.log());
-            std::thread::sleep(std::time::Duration::from_millis(5));
-        };
-        caller.write_all(b"\x93SYN").expect("written");
-        let is_waiting = || founder.log().contains("waiting for a connection on the peer port");
-        until("it waits or starts", || is_waiting() || founder.data.join("member").exists());
-        is_waiting().then_some(caller)
+    founder.start();
+    let mut callers = Vec::new();
+    until("the founder has created its cluster", || {
+        // The new connection is open before the old one closes.
+        callers.push(TcpStream::connect(("127.0.0.1", founder.peer)));
+        callers.drain(..callers.len() - 1);
+        founder.data.join("member/identity").exists()
     });
-    drop(caller);
-    founder.await_log("listening again");
     put(&cluster, 0, "key");
+}
+
+/// The port of a dead member, behind a proxy that accepts connections and never answers.
+fn silence(member: &Member) -> TcpListener {
+    member.kill();
+    TcpListener::bind(("127.0.0.1", member.peer)).expect("the port is free")
+}
+
+/// Two members restart beside a dead machine, with the check that kubeadm asks for. The dead
+/// machine is not asked for its hash: that would take longer than this test waits.
+#[test]
+fn a_restarted_majority_serves_beside_a_dead_machine() {
+    let cluster = Cluster::start(3, &["--feature-gates=InitialCorruptCheck=true"]);
+    put(&cluster, 0, "before");
+    cluster.kill_all();
+    let [dead, alive @ ..] = &cluster.members[..] else { unreachable!() };
+    let _silent = silence(dead);
+    alive.iter().for_each(Member::start);
+    put(&cluster, 1, "after");
+    holds(&cluster, 2, "before");
+    assert!(alive[0].log().contains("peers have stayed silent"));
+}
+
+/// A member that waits for a quorum before it admits clients says so, and is live but not ready,
+/// whichever checks a probe leaves out.
+#[test]
+fn a_member_is_ready_only_when_it_admits_clients() {
+    let cluster = Cluster::prepare(2, &["--root-password=sesame"]);
+    let member = &cluster.members[0];
+    let metrics = Port::reserve().expect("a port");
+    member.start_with(&format!("--listen-metrics-urls=http://{}", metrics.address()));
+    member.await_log("waiting for a quorum that enables authentication");
+    let status = |path| http::Client::new(metrics.address()).get(path).expect("a response").status;
+    assert_eq!(["/livez", "/health?serializable=true"].map(status), [200; 2]);
+    let probes = ["/readyz?exclude=linearizable_read", "/readyz/serializable_read", "/health"];
+    assert_eq!(probes.map(status), [503; 3]);
+
+    cluster.members[1].start();
+    member.await_log("ready to serve client requests");
+    assert_eq!(probes.map(status), [200; 3]);
+}
+
+/// A name that does not resolve proves nothing, so an empty founder waits for it.
+#[test]
+fn a_failed_lookup_is_silence() {
+    let cluster = Cluster::prepare(1, &[]);
+    let founder = &cluster.members[0];
+    // The label is too long for DNS, so the lookup fails without asking any name server.
+    let unknown = format!("http://{}.invalid:2380", "x".repeat(64));
+    founder.start_with(&format!(
+        "--initial-cluster={}={},b={unknown}",
+        founder.name, founder.peer_url
+    ));
+    founder.await_log("waiting for peers before creating the cluster");
+}
+
+/// A member whose flags list only itself is warned once its cluster has grown, unless they say that
+/// the cluster exists.
+#[test]
+fn the_founder_of_a_grown_cluster_is_warned() {
+    const WARNING: &str = "set --initial-cluster-state=existing";
+    let mut cluster = Cluster::start(1, &["--auto-promote"]);
+    assert!(!cluster.members[0].log().contains(WARNING));
+    super::grow_by_two(&mut cluster);
+    let founder = &cluster.members[0];
+    founder.await_log(WARNING);
+    assert!(founder.terminate().success());
+    founder.start_with("--initial-cluster-state=existing");
+    put(&cluster, 0, "again");
+    assert_eq!(founder.log().matches(WARNING).count(), 1);
+    assert!(!cluster.members[1].log().contains(WARNING));
 }
 
 /// A member whose peer URL leads nowhere takes part, because it calls its peers back, and says so.

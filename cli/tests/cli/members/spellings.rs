@@ -13,7 +13,7 @@ fn by_name(member: &Member) -> String {
 }
 
 /// A cluster of one has the same member name and token as a cluster that still dials its address.
-/// It is created, restarts, and only counts the calls.
+/// It is created, restarts, and only logs the calls.
 #[test]
 fn a_stranger_stops_no_cluster() {
     let reuse_address = |flag: &str| {
@@ -27,14 +27,14 @@ fn a_stranger_stops_no_cluster() {
             format!("--initial-advertise-peer-urls={}", by_name(blog)),
             flag.to_owned(),
         ]);
-        for _ in 0..2 {
+        for run in 1..=2 {
             blog.start();
-            until("both callers are counted", || {
-                blog.metric("synod_history_conflicts_total") >= Some(2)
+            until("both callers are logged", || {
+                blog.log_so_far().matches("a member of another cluster dials").count() >= 2 * run
             });
             put(&shop, 0, "post");
             assert_eq!(list(&shop, 0).len(), 1);
-            blog.await_log("a member of another cluster dials");
+            assert_eq!(blog.metric("synod_history_conflicts_total"), Some(0));
             blog.kill();
         }
         put(&shop, 1, "order");

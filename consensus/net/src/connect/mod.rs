@@ -84,12 +84,9 @@ async fn tcp(
     let mut outcome = race(&with_port(&found.addresses, port), local, limit).await;
     // A failure at an earlier address says nothing about a host that has moved since.
     if outcome.is_err() && !found.is_current {
-        match lookup(host, port).await {
-            Ok(current) if current != with_port(&found.addresses, port) => {
-                outcome = race(&current, local, limit).await;
-            }
-            Err(gone @ LookupError::NoSuchName { .. }) => return Err(gone.into()),
-            Ok(_) | Err(LookupError::Failed { .. }) => {}
+        let current = lookup(host, port).await?;
+        if current != with_port(&found.addresses, port) {
+            outcome = race(&current, local, limit).await;
         }
     }
     outcome
@@ -104,13 +101,11 @@ fn with_port(addresses: &[SocketAddr], port: u16) -> Vec<SocketAddr> {
 }
 
 /// Whether the error proves that nothing listens at the address: the host has refused the
-/// connection, or the name or the Unix socket does not exist.
+/// connection, or the Unix socket does not exist.
 ///
 /// A timeout proves nothing. Nor does an unreachable network or host, which may be this machine's
-/// own fault.
+/// own fault. Nor does a [failed lookup](LookupError::NoSuchName).
 #[must_use]
 pub fn proves_absence(error: &io::Error) -> bool {
-    let lookup = error.get_ref().and_then(|inner| inner.downcast_ref::<LookupError>());
-    matches!(lookup, Some(LookupError::NoSuchName { .. }))
-        || matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound)
+    matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound)
 }

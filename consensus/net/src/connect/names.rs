@@ -5,9 +5,9 @@
 //! same name meanwhile share it.
 //!
 //! The resolver does not report how long an answer is valid. An answer stays *current* for twice
-//! the time that it took: a fast resolver is asked for every connection, and a slow one at most a
-//! third of the time. After that its addresses are *earlier* ones, which are used only while a new
-//! lookup is slow or fails (as in RFC 8767).
+//! the time that it took: a fast resolver is asked for every connection, and a slow one less often.
+//! After that its addresses are *earlier* ones, which are dialled only while a new lookup is slow
+//! or fails (as in RFC 8767). A failure is never kept, because the name server may be back.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,14 +17,15 @@ use std::time::{Duration, Instant};
 
 use dns_lookup::{AddrInfoHints, LookupErrorKind, SockType};
 use parking_lot::Mutex;
+use synod_node::timers::EARLIER_ADDRESSES_AFTER;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::with_port;
 use crate::Throttle;
 
-/// How long a connection waits for a lookup, before it uses the name's earlier addresses.
-const EARLIER_AFTER: Duration = Duration::from_millis(250);
+/// The longest time for which the answer of a slow lookup is used without a new lookup.
+const CURRENT_MAX: Duration = Duration::from_secs(10);
 /// A lookup that takes longer is logged.
 const SLOW_LOOKUP: Duration = Duration::from_secs(1);
 /// Names whose last answer is kept; beyond it, all that are not being resolved are forgotten.
@@ -33,7 +34,8 @@ const NAMES_MAX: usize = 1024;
 /// Why a name has no addresses.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LookupError {
-    /// A name server has answered that the name does not exist, or has no address.
+    /// The resolver says that the name does not exist, or has no address. It reports only the last
+    /// source that it has tried, so it may say this although no name server has answered.
     #[error("the name {host} does not exist")]
     NoSuchName {
         /// The name.
@@ -111,20 +113,12 @@ pub fn lookup_blocking(host: &str, port: u16) -> Result<Vec<SocketAddr>, LookupE
     Ok(with_port(&addresses, port))
 }
 
-/// Whether `ip` is an address of the host. An earlier address counts while the resolver is slow or
-/// fails, but only the current answer can say no.
+/// Whether `ip` is a current address of the host. An earlier address may belong to anybody by now.
 ///
 /// # Errors
 /// As [`lookup`].
 pub async fn has_address(host: &str, ip: IpAddr) -> Result<bool, LookupError> {
-    let contains = |addresses: &[SocketAddr]| {
-        addresses.iter().any(|address| address.ip().to_canonical() == ip)
-    };
-    let found = current_or_earlier(host).await?;
-    if found.is_current || contains(&found.addresses) {
-        return Ok(contains(&found.addresses));
-    }
-    Ok(contains(&lookup(host, 0).await?))
+    Ok(lookup(host, 0).await?.iter().any(|address| address.ip().to_canonical() == ip))
 }
 
 pub(super) async fn current_or_earlier(host: &str) -> Result<Found, LookupError> {
@@ -181,7 +175,7 @@ impl Names {
         let Some(earlier) = earlier.filter(|addresses| !addresses.is_empty()) else {
             return Ok(Found { addresses: self.current(host).await?, is_current: true });
         };
-        match timeout(EARLIER_AFTER, self.current(host)).await {
+        match timeout(EARLIER_ADDRESSES_AFTER, self.current(host)).await {
             Ok(Ok(addresses)) => Ok(Found { addresses, is_current: true }),
             Ok(Err(gone @ LookupError::NoSuchName { .. })) => Err(gone),
             Ok(Err(LookupError::Failed { .. })) | Err(_) => {
@@ -231,7 +225,8 @@ impl Names {
         }
         let mut names = self.names.lock();
         let name = names.entry(host.to_owned()).or_default();
-        name.current_until = Some(Instant::now() + took * 2);
+        let current_for = if answer.is_ok() { CURRENT_MAX.min(took * 2) } else { Duration::ZERO };
+        name.current_until = Some(Instant::now() + current_for);
         match &answer {
             Ok(addresses) => name.earlier.clone_from(addresses),
             Err(LookupError::NoSuchName { .. }) => name.earlier.clear(),
@@ -276,6 +271,19 @@ mod tests {
         assert_eq!(names.current_or_earlier(HOST).await.unwrap().addresses, at(1));
     }
 
+    /// The first lookup after a slow failure asks the name server again.
+    #[tokio::test]
+    async fn a_failure_is_not_kept() {
+        let (names, answers) = resolver();
+        let fail_late = async {
+            tokio::time::sleep(Duration::from_millis(300)).await;
+            answers.send(Err(failed(HOST, "no server"))).unwrap();
+        };
+        assert!(tokio::join!(names.current(HOST), fail_late).0.is_err());
+        answers.send(Ok(at(1))).unwrap();
+        assert_eq!(names.current(HOST).await, Ok(at(1)));
+    }
+
     /// Earlier addresses bridge a resolver that hangs or fails, but not a name that was deleted.
     #[tokio::test]
     async fn earlier_addresses_bridge_an_outage() {
@@ -286,8 +294,9 @@ mod tests {
         expire(&names);
         let during_hang = names.current_or_earlier(HOST).await.unwrap();
         assert_eq!((during_hang.addresses, during_hang.is_current), (at(1), false));
+        let fail = async { answers.send(Err(failed(HOST, "no server"))).unwrap() };
+        assert!(tokio::join!(biased; names.current(HOST), fail).0.is_err());
         answers.send(Err(failed(HOST, "no server"))).unwrap();
-        assert!(names.current(HOST).await.is_err());
         assert_eq!(names.current_or_earlier(HOST).await.unwrap().addresses, at(1));
 
         expire(&names);

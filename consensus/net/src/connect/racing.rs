@@ -4,14 +4,13 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use synod_node::timers::HEAD_START;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use super::limit::timed_out;
 
-/// The head start of an address before the next one is tried (RFC 8305, section 5).
-const HEAD_START: Duration = Duration::from_millis(250);
 /// Silent addresses get a further attempt at this interval. TCP doubles its own pauses, so it would
 /// notice the end of a partition late.
 const REPEAT_EVERY: Duration = Duration::from_secs(2);

@@ -20,7 +20,6 @@ use super::call_back::Opener;
 use super::dial::CallBackOrder;
 use super::frame::{self, HELLO_BYTES_MAX, Kind};
 use super::hello::{Channel, Hello, Offer, PREAMBLE, announcement};
-use super::introductions::PendingIntroduction;
 use super::stream::{self, HostCheck, PeerStream, send};
 use super::supplied::SuppliedStream;
 use super::{OPENING_MAX, PeerListener, STALL_MAX, Shared, pages, receive};
@@ -51,7 +50,7 @@ pub(super) async fn run(port: PeerListener, shared: Arc<Shared>) {
             continue;
         };
         let shared = shared.clone();
-        let pending = shared.introductions.expect();
+        let pending = shared.newcomers.clone();
         connections.spawn(async move {
             let serving = async {
                 let Some((stream, host_check)) = secure(stream, is_tls, &address, &shared).await?
@@ -81,7 +80,7 @@ pub(super) async fn run_supplied(
             continue;
         }
         let shared = shared.clone();
-        let pending = shared.introductions.expect();
+        let pending = shared.newcomers.clone();
         connections.spawn(async move {
             let address = "the application's transport";
             let newcomer = Newcomer { pending, host_check: None };
@@ -120,7 +119,8 @@ type Secured = (PeerStream, Option<HostCheck>);
 
 /// What belongs to an accepted connection until it is known and checked.
 struct Newcomer {
-    pending: PendingIntroduction,
+    /// Counts this connection for `Transport::has_unknown_caller`.
+    pending: Arc<()>,
     host_check: Option<HostCheck>,
 }
 

@@ -21,9 +21,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use synod_node::timers::PING_EVERY;
 use tokio::sync::{mpsc, oneshot};
 
-use super::PING_EVERY;
 use super::stream::PeerStream;
 use crate::connect;
 

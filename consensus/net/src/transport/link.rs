@@ -256,6 +256,13 @@ impl Link {
         }
     }
 
+    /// As [`Link::report`], for the round trip of a ping.
+    pub(super) fn report_round_trip(&self, inbound: &dyn Inbound, round_trip: std::time::Duration) {
+        if self.channel == Channel::Messages {
+            inbound.round_trip(self.to, round_trip);
+        }
+    }
+
     pub(super) fn is_queue_empty(&self) -> bool {
         self.queue.lock().frames.is_empty()
     }

@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::time::Instant;
 
+use synod_node::timers::PING_EVERY;
+
 use super::*;
 use crate::PeerTls;
 

@@ -27,7 +27,6 @@ mod call_back;
 mod dial;
 mod frame;
 mod hello;
-mod introductions;
 mod link;
 #[cfg(not(feature = "any-tls"))]
 mod no_tls;
@@ -61,7 +60,6 @@ use call_back::CallBacks;
 use dial::{CallBackOrder, Dialler};
 pub use frame::FRAME_BYTES_MAX;
 pub use hello::{Channel, Introduction};
-use introductions::Introductions;
 use link::{Link, Urgency};
 #[cfg(not(feature = "any-tls"))]
 pub use no_tls::{PeerSecurity, PeerTls};
@@ -78,19 +76,12 @@ use crate::{Address, Listener};
 
 /// How long a connection on the peer port may take to say what it wants, before it is closed.
 const OPENING_MAX: Duration = Duration::from_secs(10);
-/// The longest pause after a failed connection attempt.
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// The longest pause if nothing answers at a peer's port. A member that starts there listens only
-/// briefly for peers that know more than its disk.
-const CLOSED_PORT_BACKOFF_MAX: Duration = Duration::from_millis(100);
 /// The heartbeat interval that paces the probes, unless [`Transport::with_heartbeat`] gives
 /// another.
 const DEFAULT_HEARTBEAT: Duration = Duration::from_millis(100);
 /// How long a peer's own connection, or a connection to a peer of release 0.4 or earlier, may be
 /// silent until it is closed.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
-/// The interval of pings.
-const PING_EVERY: Duration = Duration::from_secs(1);
 /// How long a connection on the peer port may leave an answer unread until it is closed.
 const STALL_MAX: Duration = Duration::from_secs(10);
 
@@ -139,6 +130,8 @@ pub trait Inbound: Send + Sync + 'static {
     fn link(&self, peer: NodeId, event: LinkEvent);
     /// The attempts to open that connection are slow, or have found the peer absent.
     fn dial_progress(&self, _peer: NodeId, _progress: DialProgress) {}
+    /// A ping on that connection was answered after this time.
+    fn round_trip(&self, _peer: NodeId, _round_trip: Duration) {}
     /// Takes messages of a member, in order; leaves `messages` empty.
     fn deliver(&self, from: NodeId, messages: &mut Vec<Bytes>);
     /// The page at `path`, or `None` for 404; `query` is what follows the `?`. Called for every
@@ -204,15 +197,14 @@ struct Shared {
     identity: Identity,
     inbound: Arc<dyn Inbound>,
     peers: RwLock<BTreeMap<NodeId, Peer>>,
-    introductions: Introductions,
+    /// Each accepted connection holds a clone of this, until it has said who has opened it.
+    newcomers: Arc<()>,
 }
 
 /// All connections of one member, which close when it is dropped.
 pub struct Transport {
     shared: Arc<Shared>,
     accepting: JoinSet<()>,
-    /// The TCP ports of the listeners.
-    ports: Vec<u16>,
     call_back_orders: mpsc::Sender<CallBackOrder>,
     repeater: Mutex<Option<Repeater>>,
     heartbeat: Duration,
@@ -230,9 +222,8 @@ impl Transport {
             identity,
             inbound,
             peers: RwLock::default(),
-            introductions: Introductions::default(),
+            newcomers: Arc::default(),
         });
-        let ports = listeners.iter().filter_map(|port| port.listener.port()).collect();
         let mut accepting = JoinSet::new();
         for listener in listeners {
             accepting.spawn(accept::run(listener, shared.clone()));
@@ -245,7 +236,6 @@ impl Transport {
         Transport {
             shared,
             accepting,
-            ports,
             call_back_orders,
             repeater: Mutex::default(),
             heartbeat: DEFAULT_HEARTBEAT,
@@ -259,10 +249,11 @@ impl Transport {
         Transport { heartbeat, ..self }
     }
 
-    /// Waits until each connection that has begun by now has said who has opened it, or has ended.
-    /// A distant peer needs several round trips for that. There is no time limit.
-    pub async fn await_introductions(&self) {
-        self.shared.introductions.wait(&self.ports).await;
+    /// Whether an accepted connection has not said yet who has opened it. A distant peer needs
+    /// several round trips for that.
+    #[must_use]
+    pub fn has_unknown_caller(&self) -> bool {
+        Arc::strong_count(&self.shared.newcomers) > 1
     }
 
     /// Closes the peer ports, and waits until they can be bound again.

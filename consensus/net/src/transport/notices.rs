@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use parking_lot::Mutex;
 use synod_node::LinkEvent;
+use synod_node::timers::OVERDUE_AFTER;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -22,8 +23,6 @@ use super::{Inbound, SILENCE_MAX};
 /// How long a connection to a peer may be silent, or ten heartbeats if that is longer. It is then
 /// closed, and the peer is dialled again.
 const QUIET_MAX: Duration = Duration::from_secs(5);
-/// A connection is overdue after this silence, because the answer to a ping is then missing.
-const OVERDUE_AFTER: Duration = Duration::from_millis(1500);
 /// The unit in which the silence is counted.
 const SILENCE_UNIT: Duration = Duration::from_millis(500);
 
@@ -95,6 +94,7 @@ impl Notices<'_> {
                     let trip =
                         self.opened.elapsed().saturating_sub(Duration::from_nanos(sent_nanos));
                     self.link.numbers.round_trips.observe(trip);
+                    self.link.report_round_trip(self.inbound, trip);
                     let mut shortest = self.round_trip.lock();
                     *shortest = Some(shortest.map_or(trip, |shortest| shortest.min(trip)));
                 }

@@ -14,16 +14,17 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use synod_core::Time;
 use synod_node::RouteTable;
+use synod_node::timers::{BACKOFF_MAX, CLOSED_PORT_BACKOFF_MAX};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{Notify, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
+use super::Channel;
 use super::dial::{Dialler, Purpose, Route};
 use super::frame::{self, HELLO_BYTES_MAX, Kind};
 use super::numbers::PeerNumbers;
 use super::stream::{self, PeerStream};
-use super::{BACKOFF_MAX, CLOSED_PORT_BACKOFF_MAX, Channel};
 use crate::Address;
 use crate::connect::{self, StepLimit};
 

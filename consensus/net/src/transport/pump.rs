@@ -6,12 +6,13 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::BytesMut;
+use synod_node::timers::PING_EVERY;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::time::MissedTickBehavior;
 
 use super::notices::Notices;
 use super::stream::{self, PeerStream, PeerWriter};
-use super::{Channel, PING_EVERY, SILENCE_MAX};
+use super::{Channel, SILENCE_MAX};
 
 /// A buffer larger than this is freed after it was written; when the link is idle, any buffer is.
 const BUFFER_KEPT_MAX: usize = 8 << 20;

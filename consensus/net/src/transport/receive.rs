@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
+use synod_node::timers::PING_EVERY;
 use tokio::io::AsyncReadExt;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
@@ -15,7 +16,7 @@ use super::call_back::{CallBacks, Opener, REQUESTS_MAX};
 use super::frame::{self, FRAME_BYTES_MAX, Kind};
 use super::hello::{Channel, Hello};
 use super::stream::{PeerStream, send};
-use super::{PING_EVERY, PeerNumbers, SILENCE_MAX, STALL_MAX, Shared};
+use super::{PeerNumbers, SILENCE_MAX, STALL_MAX, Shared};
 use crate::Address;
 
 /// Bytes reserved for a read.

@@ -9,9 +9,11 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use synod_core::Rng;
+use synod_node::timers::{BACKOFF_MAX, CLOSED_PORT_BACKOFF_MAX};
 use synod_node::{DialProgress, LinkEvent};
 use tokio::sync::Notify;
 
+use super::Channel;
 use super::call_back::Opener;
 use super::dial::{CallBackOrder, Connection, DialError, Dialler, Purpose, Route};
 use super::link::Link;
@@ -19,7 +21,6 @@ use super::notices::{self, Notices};
 use super::probes::Routes;
 use super::pump::{LinkEnd, pump};
 use super::side_attempts::{SideAttempts, SideConnection};
-use super::{BACKOFF_MAX, CLOSED_PORT_BACKOFF_MAX, Channel};
 use crate::Address;
 use crate::connect::StepLimit;
 
@@ -57,7 +58,7 @@ pub(super) struct Redialler {
     failed: Vec<Route>,
     /// Whether the link has been connected since the last pause.
     was_up: bool,
-    /// What the node was last told about the attempts.
+    /// What the node was told about the attempts since the last connection.
     progress: Option<DialProgress>,
     /// The URLs at which the last attempt was refused, or found the host down.
     dead_urls: BTreeSet<Address>,
@@ -179,6 +180,7 @@ impl Redialler {
         self.failed.clear();
         self.last_error.clear();
         self.was_up = true;
+        self.progress = None;
         let link = self.link.as_ref();
         let inbound = self.dialler.inbound.as_ref();
         let peer = self.dialler.to;

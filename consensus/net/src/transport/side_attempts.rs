@@ -7,7 +7,7 @@
 //! | fails although the peer is connected to this member | a request for a [call back](super::call_back) |
 //!
 //! Knocking and hailing are for a founder that has lost its disk. It listens only briefly before it
-//! creates an empty cluster, and must get a packet in that time, however far away its peers are.
+//! creates an empty cluster, and must be called in that time: see [`synod_node::timers`].
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -15,17 +15,16 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use synod_node::timers::{CLOSED_PORT_BACKOFF_MAX, KNOCK_EVERY};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
+use super::Channel;
 use super::call_back::{CallBacks, Opener};
 use super::dial::{Connection, DialError, Dialler, Purpose, Route};
-use super::{CLOSED_PORT_BACKOFF_MAX, Channel};
 use crate::connect::{PlainStream, StepLimit};
 
-/// The interval of knocks.
-const KNOCK_EVERY: Duration = Duration::from_millis(200);
 /// Knocks in flight to one peer, which is enough for six seconds of round trip.
 const KNOCKS_MAX: usize = 32;
 /// How long the socket of a knock is kept while the handshake on an earlier one is in progress.

@@ -51,7 +51,7 @@ impl HistoryGuard {
                 .map_or(0, |peer| name_digest(&view.settings.token, &peer.name)),
             has_quorum: self.has_quorum(view),
             exchanges: Some(self.exchanges.for_peer(to)),
-            is_out_of_touch: self.roll_call.is_out_of_touch(view.now),
+            is_out_of_touch: !self.can_vouch(view, to),
         }
     }
 
@@ -97,7 +97,7 @@ impl HistoryGuard {
             return Ok(());
         }
         if theirs.has_history {
-            self.conflicts.report_stranger(greeting, theirs.process, out);
+            self.conflicts.on_stranger(view.now, greeting, theirs.process, out);
         }
         Err(Rejection::OtherFounders(from))
     }
@@ -176,6 +176,7 @@ impl HistoryGuard {
                 self.send_claim(view, peer, out);
             }
             LinkEvent::Down => {
+                self.slow_peers.entry(peer).and_modify(|since| *since = view.now);
                 self.forget_connection(peer);
                 // The peer may come back as an older copy, and the records are the evidence.
                 out.extend(self.sync_records().map(Effect::Record));

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use synod_core::{NodeId, mutant};
+use synod_core::{NodeId, Time, mutant};
 
 use super::{HistoryGuard, Phase};
 use crate::DialProgress;
@@ -55,11 +55,13 @@ impl HistoryGuard {
     }
 
     /// Notes what the host's attempts to connect have shown of a peer.
-    pub(crate) fn on_dial(&mut self, peer: NodeId, progress: DialProgress) {
+    pub(crate) fn on_dial(&mut self, now: Time, peer: NodeId, progress: DialProgress) {
         match progress {
-            DialProgress::Slow | DialProgress::HostDown => self.slow_peers.insert(peer),
-            DialProgress::Absent => self.slow_peers.remove(&peer),
-        };
+            DialProgress::Slow | DialProgress::HostDown => {
+                self.slow_peers.entry(peer).or_insert(now);
+            }
+            DialProgress::Absent => _ = self.slow_peers.remove(&peer),
+        }
         if progress != DialProgress::Slow {
             self.note_heard(peer);
         }
@@ -83,7 +85,7 @@ impl HistoryGuard {
         let mut duration = view.settings.election_timeout * PROBATION_ELECTIONS;
         // A distant peer needs longer than that for its connections, and may then accept.
         let may_yet_accept = |id: &NodeId| self.verdict(*id) != ClaimVerdict::Conflict;
-        if self.slow_peers.iter().any(may_yet_accept) {
+        if self.slow_peers.keys().any(may_yet_accept) {
             duration = duration.max(SLOW_PROBATION_MAX);
         }
         let ends_at = self.listen_until + duration;

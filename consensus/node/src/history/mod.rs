@@ -54,7 +54,7 @@ use crate::run_files::RunWrite;
 use crate::runs::{PromisedPosition, Runs, Usability};
 use crate::started_run::StartedRun;
 use crate::view::View;
-use crate::{Envelope, Stop};
+use crate::{Envelope, Settings, Stop};
 
 /// A member with nothing new repeats its claims after this many heartbeats, which shows that its
 /// process is alive.
@@ -151,8 +151,9 @@ pub(crate) struct HistoryGuard {
     restored_elsewhere: BTreeMap<NodeId, Time>,
     /// The peers that refuse this process as a duplicate.
     refusals: BTreeMap<NodeId, RefusalPeriod>,
-    /// The peers that have been slow to connect, and have not been found absent since.
-    slow_peers: BTreeSet<NodeId>,
+    /// The peers that have been slow to connect, and have not been found absent since. Each has the
+    /// time at which its last silence began.
+    slow_peers: BTreeMap<NodeId, Time>,
     conflicts: ConflictReports,
     /// Why the member stops at its next flush. Until then no message is accepted.
     stop: Option<Stop>,
@@ -162,7 +163,8 @@ impl HistoryGuard {
     /// Creates the guard of a run. The replica must be paused until the guard resumes it.
     pub(crate) fn new(
         StartedRun { runs, remembered, dropped }: StartedRun,
-        listen_until: Time,
+        now: Time,
+        settings: &Settings,
     ) -> HistoryGuard {
         let process = runs.current().process;
         HistoryGuard {
@@ -171,9 +173,9 @@ impl HistoryGuard {
             records: PeerRecords::new(remembered),
             promise: OwnPromise::default(),
             dropped,
-            roll_call: RollCall::default(),
+            roll_call: RollCall::new(now),
             phase: Phase::Replaying,
-            listen_until,
+            listen_until: now + settings.listen_at_start,
             hold_back: HoldBack::default(),
             marker: Marker::new(process),
             contacts: BTreeMap::new(),
@@ -186,8 +188,8 @@ impl HistoryGuard {
             accusers: BTreeSet::new(),
             restored_elsewhere: BTreeMap::new(),
             refusals: BTreeMap::new(),
-            slow_peers: BTreeSet::new(),
-            conflicts: ConflictReports::new(listen_until),
+            slow_peers: BTreeMap::new(),
+            conflicts: ConflictReports::new(now),
             stop: None,
         }
     }
@@ -282,6 +284,8 @@ impl HistoryGuard {
             self.check_at = view.now + view.settings.compare_interval;
         } else if self.phase == Phase::Listening && view.now < self.listen_until {
             self.check_at = self.check_at.min(self.listen_until);
+        } else if !self.roll_call.is_over() && view.now < self.roll_call.ends_at() {
+            self.check_at = self.check_at.min(self.roll_call.ends_at());
         }
     }
 

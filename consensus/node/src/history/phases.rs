@@ -14,6 +14,7 @@ use crate::claim::ClaimVerdict;
 use crate::effects::{Effect, Effects};
 use crate::mutants::Mutant;
 use crate::runs::Usability;
+use crate::timers::BRIEF_SILENCE_MAX;
 use crate::view::View;
 
 /// How far a member has come since its start.
@@ -123,7 +124,8 @@ impl HistoryGuard {
         }
         // A peer that has connected is about to answer, however far away it is.
         if self.contacts.values().any(|contact| contact.verdict() == ClaimVerdict::Pending) {
-            return view.now >= self.listen_until + view.settings.election_timeout;
+            let patience = view.settings.election_timeout.min(BRIEF_SILENCE_MAX);
+            return view.now >= self.listen_until + patience;
         }
         self.has_heard_all_voters(view) || view.now >= self.listen_until
     }

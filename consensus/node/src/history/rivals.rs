@@ -4,8 +4,8 @@
 //! A restore changes the IDs of cluster and members, so the two sides exchange no claims. They meet
 //! only in the handshake.
 //!
-//! Every caller with data is reported as a conflict, because the clients of its cluster may come to
-//! this member too. But a caller may be a [stranger](crate::caller). So a member stops only if the
+//! A caller with data is reported as a conflict, because the clients of its cluster may come to
+//! this member too; a [stranger](crate::caller) only if it persists. A member stops only if the
 //! caller has known it at its own peer URL, by its name or ID, and then by these rules:
 //!
 //! | this member | the caller | who stops |
@@ -40,7 +40,7 @@ impl HistoryGuard {
         let replaced =
             view.roster.member_at(&caller.greeting.addresses).filter(|id| *id != view.me);
         if caller.dials_foreign_url() && replaced.is_none() {
-            self.conflicts.report_stranger(&caller.greeting, theirs.process, out);
+            self.conflicts.on_stranger(view.now, &caller.greeting, theirs.process, out);
             return Ok(());
         }
         let is_conflict = caller.has_data();

@@ -5,9 +5,9 @@
 //! other than to the survivor, they could elect a leader first, and acknowledge writes that are
 //! then lost. So a member accepts no peer until each of its first connections has an outcome.
 //!
-//! The restart of a single member is not delayed: a peer that has had a quorum lately *vouches* for
-//! the cluster. A forced start is refused while that peer answers, and waits while it is silent.
-//! Local reads do not wait either.
+//! A dead machine gives no outcome, so the roll call ends after [`BRIEF_SILENCE_MAX`]. The restart
+//! of a single member is not delayed at all, if a running peer *vouches* that there is no survivor
+//! to be heard. Local reads do not wait either.
 
 use std::collections::BTreeSet;
 
@@ -16,16 +16,14 @@ use synod_core::{NodeId, Order, Time, mutant};
 use super::{Contact, HistoryGuard, Phase};
 use crate::claim::ClaimVerdict;
 use crate::mutants::Mutant;
-use crate::start::SILENT_PEER_MAX;
+use crate::timers::{BRIEF_SILENCE_MAX, LONG_SILENCE_MAX, REPORT_WAIT_AFTER};
 use crate::view::View;
-
-/// How many election timeouts a silent learner is waited for. A learner can be forced too, but a
-/// read replica that is offline must not keep its cluster down for long.
-const LEARNER_ELECTIONS: u32 = 3;
 
 /// The progress of the roll call.
 #[derive(Default)]
 pub(super) struct RollCall {
+    /// When the member began to dial its peers.
+    began: Time,
     /// The peers that have accepted or refused a connection, or whose hosts are down.
     heard: BTreeSet<NodeId>,
     is_over: bool,
@@ -35,13 +33,18 @@ pub(super) struct RollCall {
 }
 
 impl RollCall {
+    pub(super) fn new(began: Time) -> RollCall {
+        RollCall { began, ..RollCall::default() }
+    }
+
     pub(super) fn is_over(&self) -> bool {
         self.is_over
     }
 
-    /// Whether a forced start could have given up on this member since it last had a quorum.
-    pub(super) fn is_out_of_touch(&self, now: Time) -> bool {
-        self.quorum_at.is_none_or(|at| now.since(at) >= SILENT_PEER_MAX)
+    /// When silent peers are no longer waited for.
+    pub(super) fn ends_at(&self) -> Time {
+        mutant!(WaitsLongForSilence => return self.began + std::time::Duration::from_secs(30));
+        self.began + BRIEF_SILENCE_MAX
     }
 }
 
@@ -59,6 +62,22 @@ impl HistoryGuard {
         }
     }
 
+    /// Whether this member can spare the peer `to` its roll call.
+    pub(super) fn can_vouch(&self, view: &View, to: NodeId) -> bool {
+        // A forced start is refused while this member answers, and waits while it is silent.
+        let quorum_age = self.roll_call.quorum_at.map(|at| view.now.since(at));
+        if quorum_age.is_some_and(|age| age < LONG_SILENCE_MAX) {
+            return true;
+        }
+        // Otherwise this member has made the peer's roll call, if it has been dialling the missing
+        // members in vain for as long. A member that has refused may have started since.
+        let is_accounted_for = |id| {
+            let silence = self.slow_peers.get(&id).map(|since| view.now.since(*since));
+            id == to || view.is_connected(id) || silence >= Some(BRIEF_SILENCE_MAX)
+        };
+        self.roll_call.is_over && view.roster.latest().all().all(is_accounted_for)
+    }
+
     /// Ends the roll call, if there is nobody left to wait for.
     pub(super) fn advance_roll_call(&mut self, view: &View) {
         // A member that the survivor has refused runs for another moment, and must not serve then.
@@ -66,22 +85,19 @@ impl HistoryGuard {
         if self.roll_call.is_over || self.phase == Phase::Replaying || is_stopping {
             return;
         }
-        let waited = view.now.since(self.listen_until.min(view.now));
-        let mut silent = self.possible_survivors(view);
-        if waited >= view.settings.election_timeout * LEARNER_ELECTIONS {
-            silent.retain(|id| view.roster.latest().is_voter(*id));
-        }
+        let silent = self.possible_survivors(view);
         let is_vouched_for = self.contacts.values().any(vouches);
         let must_wait = !silent.is_empty() && !is_vouched_for;
         mutant!(ServesBeforeRollCall => let must_wait = false);
         let peers = || Vec::from_iter(silent.iter().flat_map(|id| view.roster.addresses(*id)));
-        if must_wait && waited < SILENT_PEER_MAX {
-            if waited >= view.settings.election_timeout && !self.roll_call.has_logged_wait {
+        if must_wait && view.now < self.roll_call.ends_at() {
+            let is_long = view.now.since(self.roll_call.began) >= REPORT_WAIT_AFTER;
+            if is_long && !self.roll_call.has_logged_wait {
                 self.roll_call.has_logged_wait = true;
                 tracing::warn!(
                     peers = ?peers(),
-                    "waiting for peers before forming a quorum, for up to {SILENT_PEER_MAX:?}: one \
-                     of them may have been forced to continue alone"
+                    "waiting for peers before forming a quorum, for up to {BRIEF_SILENCE_MAX:?}: \
+                     one of them may have been forced to continue alone"
                 );
             }
             return;
@@ -89,8 +105,7 @@ impl HistoryGuard {
         if must_wait {
             tracing::warn!(
                 peers = ?peers(),
-                "peers have stayed silent for {SILENT_PEER_MAX:?}; no longer waiting for them \
-                 before forming a quorum"
+                "peers have stayed silent; no longer waiting for them before forming a quorum"
             );
         }
         self.roll_call.is_over = true;

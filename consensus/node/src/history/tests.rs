@@ -27,7 +27,7 @@ impl Process {
         node.status.applied = entries;
         runs.begin(process);
         let run = StartedRun { runs, remembered: BTreeMap::new(), dropped: Vec::new() };
-        let guard = HistoryGuard::new(run, node.now);
+        let guard = HistoryGuard::new(run, node.now, &node.settings);
         let started = Process { node, guard };
         if entries == 0 { started } else { started.on_history(7) }
     }
@@ -285,7 +285,7 @@ fn probation_waits_for_a_slow_peer() {
         runs.usability = Usability::Suspended(Exclusion::OtherHistory(B));
         let mut member = Process::start(A, 1, runs, 10);
         let started = member.node.now;
-        progress.iter().for_each(|progress| member.guard.on_dial(B, *progress));
+        progress.iter().for_each(|progress| member.guard.on_dial(started, B, *progress));
         while member.exclusion().is_none() {
             member.flush();
         }
@@ -304,18 +304,61 @@ fn a_restarted_majority_waits_for_the_third_member() {
         let [mut a, mut b] = pair().map(|member| member.start_again(10));
         a.guard.note_heard(B);
         b.guard.note_heard(A);
-        b.guard.on_dial(C, DialProgress::Absent);
+        b.guard.on_dial(b.node.now, C, DialProgress::Absent);
         meet(&mut a, &mut b);
         assert!(!a.listens_to(B) && !b.listens_to(A), "what B has heard may be outdated");
 
-        a.guard.on_dial(C, progress);
+        a.guard.on_dial(a.node.now, C, progress);
         meet(&mut a, &mut b);
         assert_eq!(b.listens_to(A), progress != DialProgress::Slow);
-        a.node.wait(crate::start::SILENT_PEER_MAX);
+        a.node.wait(crate::timers::BRIEF_SILENCE_MAX);
         a.node.roster.on_link(a.node.now, B, LinkEvent::Answered);
         meet(&mut a, &mut b);
         assert!(a.listens_to(B) && b.listens_to(A));
     }
+}
+
+/// A member without a quorum spares a restarted peer its roll call only if it has been dialling the
+/// third member in vain for as long.
+#[test]
+fn a_long_silence_is_vouched_for() {
+    let mut a = Process::healthy(A).start_again(10);
+    for peer in [B, C] {
+        a.node.roster.on_link(a.node.now, peer, LinkEvent::Down);
+        a.guard.on_dial(a.node.now, peer, DialProgress::Absent);
+    }
+    a.flush();
+    let vouches_after = |a: &mut Process, duration| {
+        a.node.wait(duration);
+        !a.node.ask(|view, _| a.guard.credentials(view, B)).0.is_out_of_touch
+    };
+    assert!(!vouches_after(&mut a, ELECTION * 20), "C may have started a moment ago");
+    a.guard.on_dial(a.node.now, C, DialProgress::Slow);
+    assert!(!vouches_after(&mut a, ELECTION));
+    assert!(vouches_after(&mut a, crate::timers::BRIEF_SILENCE_MAX));
+}
+
+/// A stranger is reported once it has dialled for a minute, and a pause begins that minute again.
+#[test]
+fn only_a_stranger_that_persists_is_reported() {
+    let mut a = Process::healthy(A);
+    let stranger = NodeId(77);
+    let greeting = Greeting {
+        from: stranger,
+        addresses: Vec::new(),
+        level: Level::CURRENT,
+        credentials: None,
+    };
+    let mut dial_for = |seconds| {
+        a.node.wait(ELECTION * 40);
+        for _ in 0..seconds {
+            a.node.wait(ELECTION);
+            a.guard.conflicts.forget_old(a.node.now);
+            a.guard.conflicts.on_stranger(a.node.now, &greeting, 1, &mut Effects::new());
+        }
+        a.guard.has_reported_conflict(stranger)
+    };
+    assert_eq!([50, 50, 62].map(&mut dial_for), [false, false, true]);
 }
 
 /// A survivor refuses a dropped member before it has a tombstone for that member.

@@ -36,6 +36,10 @@ const REDIAL_ELECTIONS: u32 = 20;
 /// last hour.
 const REPORT_AGAIN_AFTER: Duration = Duration::from_secs(600);
 
+/// A stranger counts as a conflict when it has dialled for this long. An outdated DNS record is
+/// gone sooner, and puts nothing at risk.
+const STRANGER_PERSISTS_AFTER: Duration = Duration::from_secs(60);
+
 impl HistoryGuard {
     /// Judges a peer's claim, and answers at once if the verdict has changed.
     pub(crate) fn on_claim(&mut self, view: &View, from: NodeId, claim: Claim, out: &mut Effects) {
@@ -298,17 +302,21 @@ pub(super) struct ConflictReports {
     processes: BTreeMap<NodeId, u64>,
     /// When the reports were last forgotten because of their age.
     since: Time,
+    /// The first and the last call of each stranger that is still dialling.
+    strangers: BTreeMap<NodeId, (Time, Time)>,
 }
 
 impl ConflictReports {
     pub(super) fn new(since: Time) -> ConflictReports {
-        ConflictReports { processes: BTreeMap::new(), since }
+        ConflictReports { processes: BTreeMap::new(), since, strangers: BTreeMap::new() }
     }
 
     pub(super) fn forget_old(&mut self, now: Time) {
         if now >= self.since + REPORT_AGAIN_AFTER {
-            *self = ConflictReports::new(now);
+            self.processes.clear();
+            self.since = now;
         }
+        self.strangers.retain(|_, (_, last)| now.since(*last) < STRANGER_PERSISTS_AFTER / 2);
     }
 
     /// Reports a peer's process, unless it was reported recently.
@@ -323,12 +331,30 @@ impl ConflictReports {
         }
     }
 
-    /// Reports a member of an unrelated cluster, whose clients may reach this member too.
-    pub(super) fn report_stranger(&mut self, greeting: &Greeting, process: u64, out: &mut Effects) {
-        if self.count(greeting.from, process, out) {
+    /// Logs a member of an unrelated cluster. If it keeps dialling, it is reported, because the
+    /// clients of its cluster may reach this member too.
+    pub(super) fn on_stranger(
+        &mut self,
+        now: Time,
+        greeting: &Greeting,
+        process: u64,
+        out: &mut Effects,
+    ) {
+        let is_new = !self.strangers.contains_key(&greeting.from);
+        if is_new && self.strangers.len() > 2 * MEMBERS_MAX {
+            return;
+        }
+        let (first, last) = self.strangers.entry(greeting.from).or_insert((now, now));
+        *last = now;
+        let dialling_for = now.since(*first);
+        let persists = dialling_for >= STRANGER_PERSISTS_AFTER;
+        mutant!(AlertsAtEveryStranger => let persists = true);
+        let is_reported = persists && self.count(greeting.from, process, out);
+        if is_new || is_reported {
             tracing::warn!(
                 peer = %greeting.from,
                 addresses = ?greeting.addresses,
+                for_seconds = dialling_for.as_secs(),
                 "a member of another cluster dials this member's address, and is ignored; if that \
                  lasts, check the peer URLs and DNS records of that cluster"
             );

@@ -42,7 +42,8 @@ impl EarlyElection {
 
 impl Liveness {
     /// Starts an election if a quorum has lost the leader and it is this member's turn.
-    /// `quorum_delay` is the time that the [pace](crate::pace) allows for a quorum's disks.
+    /// `quorum_delay` is the time that the [pace](crate::pace) allows for a quorum's disks and
+    /// links.
     pub(crate) fn campaign_if_due(
         &mut self,
         view: &View,
@@ -63,9 +64,11 @@ impl Liveness {
         }
 
         let heartbeat = view.settings.heartbeat;
+        // An attempt gets the time for its answers, before the next attempt replaces it.
+        let retry_after = heartbeat + quorum_delay;
         let agreed_since = *self.election.agreed_since.get_or_insert(view.now);
         let mut turn = match self.election.campaigned_at {
-            Some(last_attempt) if last_attempt >= agreed_since => last_attempt + heartbeat,
+            Some(last_attempt) if last_attempt >= agreed_since => last_attempt + retry_after,
             _ => {
                 // A leader that has stepped down may have chosen a successor, which must not get a
                 // rival.
@@ -83,7 +86,7 @@ impl Liveness {
         if turn <= view.now {
             out.push(Effect::Hint(Hint::Campaign { term: lost.term }));
             self.election.campaigned_at = Some(view.now);
-            turn = view.now + heartbeat;
+            turn = view.now + retry_after;
         }
         self.election.next_turn = Some(turn);
     }
@@ -107,8 +110,8 @@ impl Liveness {
         if !view.protocol.peers_are_honest {
             return Duration::ZERO;
         }
-        // A turn allows for the messages and two syncs: the candidate's vote, and the voters'
-        // votes.
+        // A turn allows for two round trips, the pre-vote and the vote; and for two syncs, the
+        // candidate's vote and the voters' votes.
         let one_turn = view.settings.heartbeat / 2 + quorum_delay * 2;
         let rank = |id, beat: &Beat| (beat.last, beat.priority, Reverse(id));
         let mut wait = Duration::ZERO;

@@ -117,7 +117,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         let run = settings.run.take();
         let mut history = None;
         if has_one_history && let Some(run) = run {
-            history = Some(Box::new(HistoryGuard::new(run, clock() + settings.listen_at_start)));
+            history = Some(Box::new(HistoryGuard::new(run, clock(), &settings)));
             replica.pause();
         }
         // Request numbers start from the seed, which differs between runs, so a late response to an

@@ -1,5 +1,7 @@
 //! The node's side of connections, and what it does about members that have left.
 
+use std::time::Duration;
+
 use synod_core::{Level, Managed as _, MemberAttributes, Members, NodeCommand, NodeId, Time};
 use synod_replica::Opening;
 
@@ -51,7 +53,12 @@ impl<M: Application, H: Host<M>> Node<M, H> {
     /// Notes what the attempts to connect have shown of a peer. After a refusal, the host must
     /// first pass its reason to [`Node::link`].
     pub fn dial_progress(&mut self, now: Time, peer: NodeId, progress: DialProgress) {
-        self.drive_history(now, |guard, _, _| guard.on_dial(peer, progress));
+        self.drive_history(now, |guard, _, _| guard.on_dial(now, peer, progress));
+    }
+
+    /// Notes the round trip of a ping to a connected peer. Elections allow for it.
+    pub fn set_round_trip(&mut self, peer: NodeId, round_trip: Duration) {
+        self.roster.set_round_trip(peer, round_trip);
     }
 
     /// Whether the configuration is stable, and the store has everything that was decided with it.

@@ -7,10 +7,11 @@
 
 use std::collections::BTreeSet;
 
+use super::Start;
 use super::evidence::{Answer, ClusterView, Evidence, Panel, Peer, Reply, Source};
 use super::inputs::{Contents, Entry, Restore, StateFiles};
 use super::steps::{Decision, Obstacle, Refusal, RestoredState, Step, wait_before};
-use super::{LISTEN_BEFORE_APPLYING, Start};
+use crate::timers::LISTEN_BEFORE_APPLYING;
 use crate::{Decline, MEMBERS_MAX, PeerReport};
 
 impl Start {
@@ -20,7 +21,7 @@ impl Start {
         let has_run = reports.contains(&PeerReport::HasRun);
         // Deciding early could create a second cluster beside members that the configuration does
         // not list. Once a peer knows of an earlier run, that is ruled out.
-        if !evidence.has_listened && !has_run {
+        if !self.has_listened(evidence) && !has_run {
             return Ok(Step::Wait(Obstacle::Listening));
         }
         self.check_members(&members)?;
@@ -50,7 +51,7 @@ impl Start {
     /// Restores a continuous backup once all founders agree, unless the cluster exists.
     pub(super) fn agree_on_restore(&self, chooses: bool, evidence: &Evidence) -> Step {
         use PeerReport::{AwaitsAdded, AwaitsFounder, HasRun, NotListed};
-        if !evidence.has_listened {
+        if !self.has_listened(evidence) {
             return Step::Wait(Obstacle::Listening);
         }
         let reports = self.reports(&panel(evidence), evidence);
@@ -85,7 +86,7 @@ impl Start {
         }
         // If a stranger answers at a founder's address, that founder has not answered.
         let counted = members.peers().filter(|peer| peer.is_listed()).count();
-        if counted < Panel::listed(evidence).peers().count() {
+        if counted < evidence.peers.iter().filter(|peer| peer.is_listed()).count() {
             reports.push(PeerReport::Unknown);
         }
         reports

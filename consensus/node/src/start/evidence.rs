@@ -5,11 +5,17 @@ use std::time::Duration;
 use synod_core::{NodeId, mutant};
 
 use crate::mutants::Mutant;
+use crate::timers::{BRIEF_SILENCE_MAX, LONG_SILENCE_MAX};
 use crate::{Caller, Decline, HolderWatch, PeerReport};
 
-/// How long a start waits for a peer that neither answers nor is certainly absent. It then logs a
-/// warning, and continues as if that peer were down.
-pub const SILENT_PEER_MAX: Duration = Duration::from_secs(30);
+/// Who can dial the peer URLs of a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    /// Only processes on its own machine.
+    Machine,
+    /// Other machines too, which may be far away.
+    Network,
+}
 
 /// The answers so far. Steps and refusals name a peer or a caller by its position here.
 #[derive(Clone, Debug, Default)]
@@ -20,9 +26,10 @@ pub struct Evidence {
     pub peers: Vec<Peer>,
     /// The members that have dialled this process.
     pub callers: Vec<Caller>,
-    /// Whether the process has [listened](super::Start::listens_for) long enough, and all callers
-    /// have introduced themselves.
-    pub has_listened: bool,
+    /// Whether a connection to the peer port has not said yet who has opened it.
+    pub has_unknown_caller: bool,
+    /// Who can dial this process; `None` if it has no open peer port.
+    pub reach: Option<Reach>,
     /// Whether the backup holds an earlier copy of the configured cluster; `None` until the step
     /// `CheckBackup` is done.
     pub has_earlier_backup: Option<bool>,
@@ -63,8 +70,8 @@ pub enum Source {
 /// What is at a peer's URLs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// Nothing is known, after asking for this long. A member with data may be there.
-    Silent(Duration),
+    /// Nothing is known. A member with data may be there.
+    Silent,
     /// No peer is there, and waiting would not change that.
     Absent,
     /// A process without data.
@@ -129,17 +136,24 @@ pub enum Reply {
     Failed(String),
 }
 
+impl Evidence {
+    /// How long a process that joins a cluster waits on silence. Once a member has answered, the
+    /// cluster may need this process for its quorum. Before that, nothing is gained by haste.
+    pub(super) fn joiner_silence_max(&self) -> Duration {
+        let is_answered = self.peers.iter().any(|peer| peer.view().is_some());
+        mutant!(JoinerWaitsLong => let is_answered = false);
+        if is_answered { BRIEF_SILENCE_MAX } else { LONG_SILENCE_MAX }
+    }
+}
+
 impl Peer {
     pub(super) fn is_listed(&self) -> bool {
         matches!(self.source, Source::Listed | Source::FirstFounder)
     }
 
-    /// Whether a step that cannot be undone must wait for this peer. A silent peer may be far away,
-    /// behind a slow name server, or still opening its log, and it may have the only copy of the
-    /// data. The wait has an end, because a machine that no longer exists is silent too.
-    pub(super) fn is_awaited(&self) -> bool {
+    fn is_silent(&self) -> bool {
         mutant!(SilenceMeansAbsence => return false);
-        matches!(self.answer, Answer::Silent(duration) if duration < SILENT_PEER_MAX)
+        self.answer == Answer::Silent
     }
 
     pub(super) fn view(&self) -> Option<ClusterView> {
@@ -165,12 +179,21 @@ impl ClusterView {
 }
 
 /// The peers that count for a decision, each with its position in the evidence.
-pub(super) struct Panel<'a>(Vec<(usize, &'a Peer)>);
+pub(super) struct Panel<'a> {
+    peers: Vec<(usize, &'a Peer)>,
+    /// Whether the wait on silence is over.
+    is_overdue: bool,
+}
 
 impl<'a> Panel<'a> {
+    fn new(evidence: &'a Evidence, silence_max: Duration) -> Panel<'a> {
+        let peers = evidence.peers.iter().enumerate().collect();
+        Panel { peers, is_overdue: evidence.waited >= silence_max }
+    }
+
     /// The peers in the configuration or the directory.
-    pub(super) fn listed(evidence: &'a Evidence) -> Panel<'a> {
-        Panel(evidence.peers.iter().enumerate().filter(|(_, peer)| peer.is_listed()).collect())
+    pub(super) fn listed(evidence: &'a Evidence, silence_max: Duration) -> Panel<'a> {
+        Panel::new(evidence, silence_max).without(|peer| !peer.is_listed())
     }
 
     /// The peers that may belong to the cluster that the process is to join.
@@ -179,9 +202,10 @@ impl<'a> Panel<'a> {
     /// right cluster has only foreign URLs too, if the configuration names a load balancer, or has
     /// IP addresses in place of names. So such a cluster counts if nothing better answers.
     pub(super) fn of_cluster(evidence: &'a Evidence) -> Panel<'a> {
+        let all = Panel::new(evidence, evidence.joiner_silence_max());
         let may_be_better = |peer: &Peer| match peer.view() {
             Some(view) => !view.has_only_foreign_urls,
-            None => peer.is_listed() && peer.is_awaited(),
+            None => peer.is_listed() && peer.is_silent() && !all.is_overdue,
         };
         let has_better = evidence.peers.iter().any(may_be_better);
         let counts = |peer: &Peer| match peer.view() {
@@ -191,20 +215,20 @@ impl<'a> Panel<'a> {
             Some(_) => true,
             None => peer.source != Source::OwnAddress,
         };
-        Panel(evidence.peers.iter().enumerate().filter(|(_, peer)| counts(peer)).collect())
+        all.without(|peer| !counts(peer))
     }
 
     pub(super) fn without(mut self, is_left_out: impl Fn(&Peer) -> bool) -> Panel<'a> {
-        self.0.retain(|(_, peer)| !is_left_out(peer));
+        self.peers.retain(|(_, peer)| !is_left_out(peer));
         self
     }
 
     pub(super) fn peers(&self) -> impl Iterator<Item = &'a Peer> {
-        self.0.iter().map(|(_, peer)| *peer)
+        self.peers.iter().map(|(_, peer)| *peer)
     }
 
     pub(super) fn views(&self) -> impl Iterator<Item = (usize, ClusterView)> {
-        self.0.iter().filter_map(|(position, peer)| Some((*position, peer.view()?)))
+        self.peers.iter().filter_map(|(position, peer)| Some((*position, peer.view()?)))
     }
 
     /// The first member whose description passes the test.
@@ -217,14 +241,17 @@ impl<'a> Panel<'a> {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.peers.is_empty()
     }
 
     pub(super) fn has_member(&self) -> bool {
         self.views().next().is_some()
     }
 
+    /// Whether a step that cannot be undone must wait. A silent peer may be far away, behind a slow
+    /// name server, or still opening its log, and it may have the only copy of the data. The wait
+    /// has an end, because a dead machine is silent too.
     pub(super) fn awaits_answer(&self) -> bool {
-        self.peers().any(Peer::is_awaited)
+        !self.is_overdue && self.peers().any(Peer::is_silent)
     }
 }

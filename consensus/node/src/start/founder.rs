@@ -9,6 +9,7 @@ use super::evidence::{Answer, ClusterView, Evidence, Panel, Peer, Source};
 use super::inputs::{Contents, Entry, Force, Restore};
 use super::steps::{Decision, Obstacle, Refusal, RestoredState, Step, wait_before};
 use super::{Start, joiner};
+use crate::timers::{BRIEF_SILENCE_MAX, LONG_SILENCE_MAX};
 use crate::vacancy::overlap;
 use crate::{Caller, PeerReport};
 
@@ -19,7 +20,7 @@ const CLAIM_OF_BACKUP: Duration = Duration::from_millis(2500);
 
 impl Start {
     pub(super) fn found(&mut self, evidence: &Evidence) -> Decision {
-        let founders = Panel::listed(evidence);
+        let founders = Panel::listed(evidence, LONG_SILENCE_MAX);
         // A StatefulSet gives every pod the list of all pods. After it has grown, the new pods can
         // be a majority of that list. So they do nothing until the first founder has answered.
         if self.request.entry == Entry::FoundLater {
@@ -46,13 +47,13 @@ impl Start {
             if let Some(caller) = evidence.callers.iter().position(expects) {
                 return Err(Refusal::Expected(caller));
             }
-            if !evidence.has_listened {
+            if !self.has_listened(evidence) {
                 return Ok(Step::Wait(Obstacle::Listening));
             }
         } else if keeps_votes {
             self.check_founders(&founders, &evidence.callers)?;
         }
-        let unheard = founders.without(|peer| self.has_told_by_dialling(peer, &evidence.callers));
+        let unheard = founders.without(|peer| self.has_told_by_dialling(peer, evidence));
         if (keeps_votes || is_first) && unheard.awaits_answer() {
             return wait_before("creating the cluster");
         }
@@ -69,12 +70,17 @@ impl Start {
         if !request.has_backup || request.force != Force::No || self.contents != Contents::Empty {
             return Ok(Step::Create);
         }
+        let founders = Panel::listed(evidence, LONG_SILENCE_MAX);
         let Some(has_earlier_backup) = evidence.has_earlier_backup else {
-            return Ok(Step::CheckBackup);
+            // A silent bucket and silent peers share one wait. But the bucket is asked last, and
+            // must get a moment even if the peers have used that wait up.
+            let silence_max =
+                if founders.is_empty() { BRIEF_SILENCE_MAX } else { LONG_SILENCE_MAX };
+            let rest = silence_max.saturating_sub(evidence.waited);
+            return Ok(Step::CheckBackup(rest.max(silence_max / 5)));
         };
         // This founder may only be late. But a founder that merely runs is no proof of that: it may
         // have started while the bucket did not answer.
-        let founders = Panel::listed(evidence);
         let is_late = founders.find(|view| self.is_own_cluster(view) && view.has_data).is_some();
         if !has_earlier_backup || is_late {
             return Ok(Step::Create);
@@ -118,15 +124,15 @@ impl Start {
 
     /// Whether a silent founder has dialled this process, and has shown that it has no data either.
     /// A founder behind a firewall would otherwise be waited for in vain.
-    fn has_told_by_dialling(&self, peer: &Peer, callers: &[Caller]) -> bool {
+    fn has_told_by_dialling(&self, peer: &Peer, evidence: &Evidence) -> bool {
         let is_new_founder = |caller: &Caller| {
             caller.cluster == self.request.identity.cluster
                 && overlap(&caller.greeting.addresses, &peer.urls)
                 && caller.greeting.credentials.is_some()
                 && !caller.has_data()
         };
-        let is_silent = matches!(peer.answer, Answer::Silent(time) if time >= ANSWER_AFTER_CALL);
-        is_silent && callers.iter().any(is_new_founder)
+        let is_silent = peer.answer == Answer::Silent && evidence.waited >= ANSWER_AFTER_CALL;
+        is_silent && evidence.callers.iter().any(is_new_founder)
     }
 }
 

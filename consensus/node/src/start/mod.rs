@@ -16,6 +16,7 @@
 //!
 //! A *founder* is a member of the initial configuration. What a start misses, because the peers
 //! that know better are down, the comparison of histories finds when the member meets them.
+//! [`timers`](crate::timers) says how long each kind of start waits for such peers.
 
 mod applicant;
 mod evidence;
@@ -31,41 +32,15 @@ use std::time::Duration;
 use synod_core::mutant;
 
 use self::evidence::Panel;
-pub use self::evidence::{
-    Answer, ClusterView, Evidence, Listing, Peer, Reply, SILENT_PEER_MAX, Source,
-};
+pub use self::evidence::{Answer, ClusterView, Evidence, Listing, Peer, Reach, Reply, Source};
 pub use self::inputs::{Contents, Entry, Force, Request, Restore, StateFiles};
 use self::steps::wait_before;
 pub use self::steps::{Decision, Obstacle, Refusal, RestoredState, Step};
 use crate::mutants::Mutant;
-
-/// Who can dial the peer URLs of a process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reach {
-    /// Only processes on its own machine.
-    Machine,
-    /// Other machines too, which may be far away.
-    Network,
-}
-
-impl Reach {
-    /// How long the only founder listens for a first packet before it creates its cluster.
-    ///
-    /// Members dial a closed port at least five times a second. But the founder may have been
-    /// killed and wiped a moment ago. A distant member dials only when it has seen that exit, so
-    /// its first packet comes a round trip later, and up to 0.5 s more if it tries dead addresses.
-    #[must_use]
-    pub fn listen_before_founding(self) -> Duration {
-        match self {
-            Reach::Machine => Duration::from_millis(400),
-            Reach::Network => Duration::from_millis(1500),
-        }
-    }
-}
-
-/// How long an applicant listens before it decides. Running members dial a lost member at least
-/// every second, so by then each has at least begun to connect.
-const LISTEN_BEFORE_APPLYING: Duration = Duration::from_millis(1500);
+use crate::timers::{
+    BRIEF_SILENCE_MAX, HOLDER_SILENCE_MAX, LISTEN_BEFORE_APPLYING, LISTEN_ON_LOOPBACK,
+    LISTEN_ON_NETWORK, LONG_SILENCE_MAX,
+};
 
 /// The start of one process.
 #[derive(Clone, Debug)]
@@ -147,10 +122,21 @@ impl Start {
         (is_founder && self.request.replaces_itself).then_some(cluster)
     }
 
-    /// How long the process must listen for members that dial it, if it comes to that.
-    #[must_use]
-    pub fn listens_for(&self, reach: Reach) -> Duration {
-        if self.is_applicant() { LISTEN_BEFORE_APPLYING } else { reach.listen_before_founding() }
+    /// Whether the members that dial this address, if there are any, have had the time to introduce
+    /// themselves.
+    fn has_listened(&self, evidence: &Evidence) -> bool {
+        let mut duration = match evidence.reach {
+            None => return true,
+            Some(Reach::Machine) => LISTEN_ON_LOOPBACK,
+            Some(Reach::Network) => LISTEN_ON_NETWORK,
+        };
+        if self.is_applicant() {
+            duration = duration.max(LISTEN_BEFORE_APPLYING);
+        }
+        // The caller may be a distant member. But a health check may never say anything.
+        let awaits_caller = evidence.has_unknown_caller;
+        mutant!(IgnoresUnknownCaller => let awaits_caller = false);
+        evidence.waited >= if awaits_caller { BRIEF_SILENCE_MAX } else { duration }
     }
 
     /// Whether the process may end up under another ID than that of its request.
@@ -191,7 +177,7 @@ impl Start {
         if !self.request.can_continue_alone {
             return Err(Refusal::ForceUnsupported);
         }
-        let peers = Panel::listed(evidence);
+        let peers = Panel::listed(evidence, LONG_SILENCE_MAX);
         if let Some((peer, _)) = peers.find(|view| self.is_own_cluster(view)) {
             return Err(Refusal::ForceBesidePeer(peer));
         }
@@ -202,7 +188,7 @@ impl Start {
                 return Err(Refusal::ForceBesideHolder);
             }
             // The wait has an end, because the witness may be lost together with the holder.
-            if !holder.has_seen_silence() && evidence.waited < SILENT_PEER_MAX {
+            if !holder.has_seen_silence() && evidence.waited < HOLDER_SILENCE_MAX {
                 return Ok(Step::Wait(Obstacle::Holder));
             }
         }
@@ -212,7 +198,7 @@ impl Start {
     /// Lets a member without its state machine's files run, if a peer can send a copy. If all
     /// members had a wrong path, they would otherwise wait for each other without an error.
     fn await_copy(&self, evidence: &Evidence) -> Decision {
-        let peers = Panel::listed(evidence);
+        let peers = Panel::listed(evidence, LONG_SILENCE_MAX);
         match peers.find(|view| self.is_own_cluster(view)) {
             Some(_) => Ok(Step::Resume),
             None if peers.awaits_answer() => wait_before("replacing lost files"),
@@ -223,9 +209,11 @@ impl Start {
     /// Rebuilds a lost identity file. The log has the IDs, and a peer or the configuration has the
     /// rest. The votes are in the log, so the member keeps its ID.
     fn rebuild(&mut self, owner: synod_wal::Identity, evidence: &Evidence) -> Decision {
-        let peers = Panel::listed(evidence);
         let configured = self.request.identity;
         let is_configured = owner.cluster == configured.cluster && owner.node == configured.id;
+        // Only a member that can rebuild the file by itself would serve sooner.
+        let silence_max = if is_configured { BRIEF_SILENCE_MAX } else { LONG_SILENCE_MAX };
+        let peers = Panel::listed(evidence, silence_max);
         match peers.find(|view| view.cluster == owner.cluster) {
             Some((peer, _)) => Ok(Step::RebuildIdentity(Some(peer))),
             None if peers.awaits_answer() => wait_before("rebuilding the identity file"),

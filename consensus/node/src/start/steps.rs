@@ -1,6 +1,8 @@
 //! The results of a decision: the next step, or the reason for a refusal. A `usize` in them is the
 //! position of a peer in the [evidence](super::Evidence).
 
+use std::time::Duration;
+
 use synod_core::NodeId;
 
 /// What the host does next. After `Wait`, `Apply` and `CheckBackup`, and after a `Restore` whose
@@ -11,8 +13,8 @@ pub enum Step {
     Wait(Obstacle),
     /// Ask this leader to admit the process under its new ID.
     Apply(usize),
-    /// Look for an earlier backup of the configured cluster.
-    CheckBackup,
+    /// Look for an earlier backup of the configured cluster, for at most this long.
+    CheckBackup(Duration),
     /// Rebuild the identity file from this member's description, or else from the configuration.
     /// Then begin a new start.
     RebuildIdentity(Option<usize>),

@@ -96,8 +96,7 @@ fn listing(id: NodeId, has_run: bool) -> ClusterView {
 fn answer(name: &str, position: usize) -> Answer {
     let other = ClusterView { cluster: 8, has_data: true, ..ClusterView::default() };
     Answer::Member(match name {
-        "silent" => return Answer::Silent(SILENT_PEER_MAX / 2),
-        "gone" => return Answer::Silent(SILENT_PEER_MAX),
+        "silent" | "gone" => return Answer::Silent,
         "absent" => return Answer::Absent,
         "empty" => return Answer::Empty { id: NodeId(position as u64), creates: Some(CLUSTER) },
         "itself" => return Answer::Empty { id: APPLICANT, creates: Some(CLUSTER) },
@@ -120,18 +119,23 @@ fn answer(name: &str, position: usize) -> Answer {
     })
 }
 
-/// The answers of the listed peers after a minute. A name that ends in `!` is a caller's answer.
+/// The answers of the listed peers. A name that ends in `!` is a caller's answer. They are those
+/// after a minute, unless a peer is `silent`; a peer that is still silent then is called `gone`.
 fn evidence<'a>(names: impl IntoIterator<Item = &'a str>) -> Evidence {
     let mut peers = Vec::new();
+    let mut waited = Duration::from_secs(60);
     for (position, name) in names.into_iter().enumerate() {
         let (name, source) = match name.strip_suffix('!') {
             Some(name) => (name, Source::Caller),
             None if position == 0 => (name, Source::FirstFounder),
             None => (name, Source::Listed),
         };
+        if name == "silent" {
+            waited = BRIEF_SILENCE_MAX / 2;
+        }
         peers.push(Peer { source, urls: Vec::new(), answer: answer(name, position) });
     }
-    Evidence { waited: Duration::from_secs(60), peers, has_listened: true, ..Evidence::default() }
+    Evidence { waited, peers, reach: Some(Reach::Machine), ..Evidence::default() }
 }
 
 /// The directory, the request, the peers' answers, and how the decision's text begins.
@@ -213,8 +217,50 @@ fn a_lost_witness_only_delays_a_forced_start() {
     let mut start = Start::new(contents("member"), StateFiles::New, request(["force"]));
     let mut evidence = Evidence { holder: Some(HolderWatch::new(ME, 1)), ..evidence(["absent"]) };
     assert_eq!(start.decide(&evidence), Ok(Step::Force));
-    evidence.waited = SILENT_PEER_MAX / 2;
+    evidence.waited = LONG_SILENCE_MAX * 2;
     assert_eq!(start.decide(&evidence), Ok(Step::Wait(Obstacle::Holder)));
+}
+
+/// Each kind of start stops waiting on silence in time, also while a caller says nothing, and also
+/// with a silent bucket. The limits are those of the manual.
+#[test]
+fn silence_delays_each_start_only_briefly() {
+    const ROWS: &str = "
+        empty   | found          |              | 5  | Create
+        empty   | replace        |              | 5  | Create
+        empty   | backup         |              | 5  | Create
+        empty   | join           | added gone   | 5  | Enter
+        empty   | join replace   | added gone   | 5  | Enter
+        empty   | apply          | added gone   | 5  | Enter
+        own-log | found          | gone gone    | 5  | RebuildIdentity
+        empty   | found          | empty gone   | 15 | Create
+        empty   | backup         | awaits gone  | 15 | Create
+        empty   | file           | empty gone   | 15 | Restore
+        member  | force          | gone gone    | 15 | Force";
+    for row in ROWS.trim().lines() {
+        let cells: Vec<&str> = row.split('|').map(str::trim).collect();
+        let request = request(cells[1].split(' '));
+        let mut start = Start::new(contents(cells[0]), StateFiles::New, request);
+        let mut evidence = Evidence {
+            waited: Duration::ZERO,
+            reach: Some(Reach::Network),
+            has_unknown_caller: true,
+            ..evidence(cells[2].split_whitespace())
+        };
+        let step = loop {
+            assert!(evidence.waited.as_secs() < cells[3].parse().unwrap(), "{row}");
+            match start.decide(&evidence).unwrap() {
+                Step::Wait(_) => evidence.waited += Duration::from_millis(50),
+                Step::CheckBackup(limit) => {
+                    evidence.waited += limit;
+                    evidence.has_earlier_backup = Some(false);
+                }
+                step => break step,
+            }
+        };
+        assert!(format!("{step:?}").starts_with(cells[4]), "{row}: {step:?}");
+        assert!(evidence.waited >= BRIEF_SILENCE_MAX, "{row}: it has not waited");
+    }
 }
 
 /// Each rule has a row.
@@ -243,7 +289,7 @@ fn is_safe(step: &Step, directory: &str, request: &Request, answers: [&str; 2]) 
             is_new_request && request.can_continue_alone && !cluster_runs && !hears(&["silent"])
         }
         Step::Restore(_) if request.restore != Restore::File => directory == "empty" && all_agree,
-        Step::Create | Step::Restore(_) | Step::CheckBackup => {
+        Step::Create | Step::Restore(_) | Step::CheckBackup(_) => {
             let is_founder = !matches!(request.entry, Entry::Join | Entry::Apply);
             if request.replaces_itself {
                 return is_founder && directory == "empty" && all_agree;

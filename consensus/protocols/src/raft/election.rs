@@ -43,7 +43,7 @@ impl Raft {
     pub(super) fn campaign(&mut self, purpose: Purpose, out: &mut Output<Self>) {
         // If this attempt produces no leader, the next timeout starts another.
         self.restart_election_timer();
-        if purpose == Purpose::Probe && self.now < self.eager_until {
+        if purpose == Purpose::Probe && self.is_eager {
             // When all replicas are restarted, the voters may not be up yet, so retry sooner.
             let heartbeat = self.options.heartbeat;
             let soon = self.now + self.rng.span(heartbeat, heartbeat * 3);
@@ -278,6 +278,7 @@ impl Raft {
         let heartbeat_due = self.now + self.options.heartbeat;
         self.part = Part::Leader(LeaderState::new(self.log.last().index.next(), heartbeat_due));
         self.leader = Some(self.id);
+        self.is_eager = false;
         // After a restart the state may be ahead of the commit index. Everything in it was
         // committed, and a leader's log has all of that (5.4.3). Waiting to commit it again could
         // block for ever, if a peer needs this very snapshot first.
@@ -320,6 +321,7 @@ impl Raft {
         // A candidate of this term has lost its election (5.2).
         self.part = Part::Follower;
         self.leader = Some(leader);
+        self.is_eager = false;
         self.heard_leader = Some(self.now);
         // The leader's entries may retire the witness, so no grant outlasts them.
         self.granted = None;

@@ -77,7 +77,7 @@ impl Raft {
             heard_leader,
             election_due,
             suspicions,
-            eager_until,
+            is_eager,
             gave_way_to,
             granted,
             log,
@@ -99,7 +99,7 @@ impl Raft {
         heard_leader.hash(hasher);
         election_due.hash(hasher);
         suspicions.hash(hasher);
-        eager_until.hash(hasher);
+        is_eager.hash(hasher);
         gave_way_to.hash(hasher);
         granted.hash(hasher);
         log.hash(hasher);

@@ -164,8 +164,8 @@ pub struct Raft {
     /// When the election timeout expires. Slow disks add to it: see `campaign_due`.
     election_due: Time,
     suspicions: Suspicions,
-    /// Until this time, pre-votes start at short intervals: see [`Options::eager_start`].
-    eager_until: Time,
+    /// Whether pre-votes start at short intervals: see [`Options::eager_start`].
+    is_eager: bool,
     /// The rivals for which this replica has postponed its own campaign in `term`.
     gave_way_to: BTreeSet<NodeId>,
     /// While this replica has the grant of a witness: a configuration with only itself.

@@ -13,7 +13,7 @@ leader_options! {
         pre_vote: bool = true,
         /// A restarted replica does not wait for a whole election timeout (etcd's
         /// `--initial-election-tick-advance`): it starts a pre-vote within a heartbeat, and again
-        /// every one to three heartbeats during its first election timeout, because when all are
+        /// every one to three heartbeats until it has known a leader, because when all are
         /// restarted the others come up one by one. Only takes effect with `pre_vote`, without
         /// which it would disturb a slow leader, and without `lease_reads`.
         eager_start: bool = false,

@@ -117,7 +117,7 @@ impl Raft {
             heard_leader: (start.is_restart && config.options.lease_reads).then_some(now),
             election_due: now,
             suspicions: Default::default(),
-            eager_until: now,
+            is_eager: false,
             gave_way_to: Default::default(),
             granted: None,
             disk: Disk::new(found.log.last().index),
@@ -142,7 +142,7 @@ impl Raft {
         // With leases, a replica must not even vote for itself until any lease that it confirmed
         // before the restart has expired.
         if self.options.eager_start && self.options.pre_vote && !self.options.lease_reads {
-            self.eager_until = self.now + self.options.election_timeout;
+            self.is_eager = true;
             let delay = self.rng.span(std::time::Duration::ZERO, self.options.heartbeat);
             self.election_due = self.election_due.min(self.now + delay);
         }

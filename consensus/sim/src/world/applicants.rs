@@ -127,7 +127,7 @@ impl<S: Subject> World<S> {
     /// Takes the next step of an applicant's start, and returns whether it has become a member.
     fn ask_for_place(&mut self, id: NodeId) -> bool {
         let leader = self.leader();
-        let mut evidence = Evidence { has_listened: true, ..Evidence::default() };
+        let mut evidence = Evidence::default();
         // The present leader answers first. A deposed leader gets the application too.
         let mut peers = Vec::from_iter((1..=self.nodes.len() as u64).map(NodeId));
         peers.sort_by_key(|peer| Some(*peer) != leader);

@@ -313,12 +313,14 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Notifies a member that its attempt to connect was refused. A partition refuses too: a run is
-    /// shorter than the wait for a silent peer.
+    /// Notifies a member that its attempt to connect has failed. A partition refuses the attempt,
+    /// or members would spend most of a short run waiting for silent peers.
     fn report_absence(&mut self, from: NodeId, to: NodeId) {
+        let progress =
+            if self.node(to).is_silent { DialProgress::Slow } else { DialProgress::Absent };
         let node = &mut self.nodes[from.0 as usize - 1];
         let Some(running) = &mut node.running else { return };
-        running.member.dial_progress(node.clock.shows(self.now), to, DialProgress::Absent);
+        running.member.dial_progress(node.clock.shows(self.now), to, progress);
         self.ask_for_wake_up(from);
     }
 
@@ -407,6 +409,17 @@ impl<S: Subject> World<S> {
                     member.link(now, to, LinkEvent::Answered);
                 }
             });
+        }
+    }
+
+    /// Gives every packet this minimum latency, and lets the members measure it as their pings would.
+    pub(super) fn set_latency(&mut self, one_way: Duration) {
+        self.network.rates.delay_min = one_way;
+        let machines = self.nodes.len() as u64;
+        for running in self.nodes.iter_mut().filter_map(|node| node.running.as_mut()) {
+            for peer in (1..=machines).map(NodeId) {
+                running.member.set_round_trip(peer, one_way * 2);
+            }
         }
     }
 

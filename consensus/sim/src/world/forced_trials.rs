@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use synod_core::{Change, Index, Level, Members, NodeId};
 use synod_node::LinkEvent;
-use synod_node::start::SILENT_PEER_MAX;
+use synod_node::timers::BRIEF_SILENCE_MAX;
 use synod_wal::{Identity, Log, LogError, LogOptions};
 
 use super::node::JoinMethod;
@@ -64,7 +64,7 @@ impl<S: Subject> World<S> {
             self.bring_up(survivor);
         }
         // A handshake has three steps, and must end within the wait for a silent peer.
-        let farthest = (self.plan.election * 3).min(SILENT_PEER_MAX / 6);
+        let farthest = (self.plan.election * 3).min(BRIEF_SILENCE_MAX / 6);
         self.node(survivor).distance = self.rng.span(farthest / 8, farthest);
         self.return_old_majority(old, old_end);
         self.node(survivor).distance = Duration::ZERO;
@@ -84,7 +84,7 @@ impl<S: Subject> World<S> {
             self.start_again(*id);
         }
         let step = self.plan.election / 8;
-        let gives_up_at = self.now + SILENT_PEER_MAX + self.plan.election * 8;
+        let gives_up_at = self.now + BRIEF_SILENCE_MAX + self.plan.election * 8;
         while self.now < gives_up_at && self.violation.is_none() {
             self.run_for(step);
             let mut is_any_running = false;

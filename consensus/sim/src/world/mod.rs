@@ -37,7 +37,8 @@
 //!    `memory_copies` bring old state back; `lies` is for Byzantine replicas.
 //! 5. Further checks: `foresight`, `showing` and `quorums`.
 //! 6. Trials: `trials`, `slow_trials` and `space_trials`; then `forks`, which also starts
-//!    `revert_trials`, `forced_trials`, `volume_snapshots` and `replaced_founder`.
+//!    `revert_trials`, `forced_trials`, `volume_snapshots` and `replaced_founder`; or else
+//!    `dead_machines`.
 //! 7. Other uses: `lab`, `manual` and `experiment` for experiments, `operator` for long runs, and
 //!    `stills` for observers.
 
@@ -45,6 +46,7 @@ mod accidents;
 mod applicants;
 mod callers;
 mod connections;
+mod dead_machines;
 mod decay;
 mod disks;
 mod effects;
@@ -461,6 +463,8 @@ impl<S: Subject> World<S> {
             revert: None,
             is_restored: false,
             is_forced: false,
+            next_start: node::NextStart::Usual,
+            is_silent: false,
             starting: None,
             distance: Duration::ZERO,
             replaces_itself: false,

@@ -66,6 +66,10 @@ pub(crate) struct SimMachine<S: Subject> {
     pub(crate) is_restored: bool,
     /// Whether its configuration asks to force a new cluster.
     pub(crate) is_forced: bool,
+    pub(crate) next_start: NextStart,
+    /// Whether it is dead, and attempts to connect to it get no answer. Other machines that are
+    /// down or cut off refuse them.
+    pub(crate) is_silent: bool,
     /// Set while its process waits for the answers that decide its start.
     pub(crate) starting: Option<PendingStart>,
     /// The extra duration of each step of a handshake from or to this machine.
@@ -112,6 +116,16 @@ impl<S: Subject> SimMachine<S> {
     pub(crate) fn urls(&self) -> Vec<String> {
         vec![format!("{:?}", self.address)]
     }
+}
+
+/// What sets a machine's next start apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NextStart {
+    Usual,
+    /// Its directory has lost the identity file, and must get another.
+    WithoutIdentity,
+    /// It founds a cluster from a backup.
+    FromBackup,
 }
 
 /// A start that is not decided yet.

@@ -128,6 +128,7 @@ impl<S: Subject> World<S> {
             } else {
                 self.run_trials(&core);
                 self.run_fork_trial();
+                self.run_trial_of_dead_machines(&core);
             }
         }
         (recovery, judged)

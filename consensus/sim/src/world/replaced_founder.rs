@@ -91,7 +91,7 @@ impl<S: Subject> World<S> {
     }
 
     /// Sends a membership change to the leaders, without the guard that protects the quorum.
-    fn request_edit(&mut self, edit: Edit) {
+    pub(super) fn request_edit(&mut self, edit: Edit) {
         let change =
             MemberChange { edit, guard: Guard::None, learners_max: MEMBERS_MAX, is_repeat: false };
         self.ask_leaders(&MemberRequest::Change(change));
@@ -115,7 +115,7 @@ impl<S: Subject> World<S> {
     fn expect_no_founding(&mut self, caller: &Caller) {
         let mut start = Start::new(Contents::Empty, StateFiles::New, plain_request(FOUNDER));
         let callers = vec![caller.clone()];
-        if start.decide(&Evidence { callers, has_listened: true, ..Evidence::default() }).is_ok() {
+        if start.decide(&Evidence { callers, ..Evidence::default() }).is_ok() {
             let peer = caller.greeting.from;
             self.report_violation((
                 "one history",

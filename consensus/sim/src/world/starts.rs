@@ -2,27 +2,30 @@
 //!
 //! The questions do not travel as packets. A peer answers once its own random delay has passed, and
 //! stays silent while it is paused or cut off. Runs are short, so the decision gets a faster clock,
-//! on which its wait for silent peers ends after [`SILENT_ELECTIONS`] election timeouts.
+//! on which its longest wait for silent peers ends after [`SILENT_ELECTIONS`] election timeouts.
+//! Only the [trial of dead machines](super::dead_machines) measures these waits, on the true clock.
 
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use synod_core::{Level, Managed, NodeId, Time};
 use synod_node::start::{
     Answer, ClusterView, Contents, Decision, Entry, Evidence, Force, Listing, Peer, Reach, Refusal,
-    Request, SILENT_PEER_MAX, Source, Start, StateFiles, Step,
+    Request, Restore, Source, Start, StateFiles, Step,
 };
+use synod_node::timers::{HOLDER_SILENCE_MAX, LONG_SILENCE_MAX};
 use synod_node::{
     Application, Caller, Credentials, DialledUrl, DirectoryState, ForcedRecovery, Greeting,
     HolderWatch, LoneFounder, WitnessRecord,
 };
 
-use super::node::{JoinMethod, PendingStart};
+use super::node::{JoinMethod, NextStart, PendingStart};
 use super::{CLUSTER, Event, World};
 use crate::subject::Subject;
 use crate::trace::TraceKind;
 
-/// The election timeouts after which a start stops waiting for silent peers. A late answer takes
-/// less than one election timeout.
+/// The election timeouts after which a founder stops waiting for silent peers. A late answer takes
+/// at most a quarter of that time, and so arrives within the brief wait of other starts too.
 const SILENT_ELECTIONS: u32 = 2;
 
 /// The request of a machine without any option.
@@ -57,28 +60,17 @@ pub(super) fn stranger(to: NodeId, has_quorum: bool) -> Caller {
 impl<S: Subject> World<S> {
     /// Returns how the machine's directory is opened, or `None` if its process waits or is refused.
     pub(super) fn decide_start(&mut self, id: NodeId) -> Option<DirectoryState> {
-        let is_judged = self.is_judged(id);
-        let node = self.node(id);
-        let is_wiped_founder = !is_judged && node.joined == JoinMethod::AtFirst;
-        // Only accidents and forced starts have something to ask. Applicants have asked already.
-        let contents = match node.has_run {
-            true if node.is_forced => Contents::Member {
-                is_restored: false,
-                was_forced: ForcedRecovery::read(&node.disk).is_requested,
-            },
-            true => return Some(DirectoryState::Used),
-            false if node.is_restored => return Some(DirectoryState::Restored),
-            false if is_wiped_founder => Contents::Empty,
-            false => return Some(DirectoryState::New),
-        };
-        let mut pending = match node.starting.take() {
+        let mut pending = match self.node(id).starting.take() {
             Some(pending) => pending,
-            None => self.begin_start(id, contents),
+            None => match self.describe_start(id) {
+                ControlFlow::Continue(start) => self.begin_start(start),
+                ControlFlow::Break(state) => return Some(state),
+            },
         };
         let evidence = self.gather_evidence(id, &mut pending);
         let decision = pending.start.decide(&evidence);
         // A founder that waits for all other founders would ask until the end of the run.
-        if matches!(decision, Ok(Step::Wait(_))) && evidence.waited < SILENT_PEER_MAX * 2 {
+        if matches!(decision, Ok(Step::Wait(_))) && evidence.waited < HOLDER_SILENCE_MAX * 2 {
             self.node(id).starting = Some(pending);
             self.events.push(self.now + self.plan.election / 8, Event::Start { node: id });
             return None;
@@ -87,26 +79,74 @@ impl<S: Subject> World<S> {
             TraceKind::Note(format!("decides its start: {decision:?}"))
         });
         self.judge_start(id, &decision, &evidence);
+        self.node(id).next_start = NextStart::Usual;
         match decision {
             Ok(Step::Create) => Some(DirectoryState::New),
-            Ok(Step::Resume) => Some(DirectoryState::Used),
+            Ok(Step::Enter { id: added, .. }) if added == id => Some(DirectoryState::New),
+            Ok(Step::Resume | Step::RebuildIdentity(_)) => Some(DirectoryState::Used),
             Ok(Step::Force) => Some(DirectoryState::Forced),
+            Ok(Step::Restore(_)) => Some(DirectoryState::Restored),
+            _ if pending.start.request().entry == Entry::Join => {
+                self.retry_join(id);
+                None
+            }
             // An applicant is another machine, which only the fault `wipe` creates.
             _ => None,
         }
     }
 
-    fn begin_start(&mut self, id: NodeId, contents: Contents) -> PendingStart {
-        let request = Request {
-            force: if self.node(id).is_forced { Force::Member } else { Force::No },
-            replaces_itself: self.plan.is_automatic,
-            ..plain_request(id)
+    /// The decision that the machine's process must make; or how its directory is opened, if it has
+    /// nothing to ask. Applicants have asked already.
+    fn describe_start(&mut self, id: NodeId) -> ControlFlow<DirectoryState, Start> {
+        let is_judged = self.is_judged(id);
+        let mut request = Request { replaces_itself: self.plan.is_automatic, ..plain_request(id) };
+        let node = self.node(id);
+        let contents = match (node.has_run, node.next_start) {
+            (true, _) if node.is_forced => {
+                request.force = Force::Member;
+                let was_forced = ForcedRecovery::read(&node.disk).is_requested;
+                Contents::Member { is_restored: false, was_forced }
+            }
+            (true, NextStart::WithoutIdentity) => {
+                let owner = Some(synod_wal::Identity { cluster: CLUSTER, node: id });
+                Contents::NoIdentity { is_damaged: true, owner }
+            }
+            (true, _) => return ControlFlow::Break(DirectoryState::Used),
+            (false, NextStart::FromBackup) => {
+                request = Request { restore: Restore::File, ..plain_request(id) };
+                Contents::Empty
+            }
+            // A command has restored the directory beforehand.
+            (false, _) if node.is_restored => return ControlFlow::Break(DirectoryState::Restored),
+            (false, _) if node.joined == JoinMethod::Requested && is_judged => {
+                request = Request { entry: Entry::Join, ..plain_request(id) };
+                Contents::Empty
+            }
+            (false, _) if node.joined == JoinMethod::AtFirst && !is_judged => Contents::Empty,
+            (false, _) => return ControlFlow::Break(DirectoryState::New),
         };
-        let slowest = if self.rng.chance(0.5) { self.plan.election } else { Duration::ZERO };
+        ControlFlow::Continue(Start::new(contents, StateFiles::New, request))
+    }
+
+    /// Starts an added machine again after its join has failed, as its supervisor would. If its
+    /// addition has not succeeded, it stays down until a configuration names it again.
+    fn retry_join(&mut self, id: NodeId) {
+        let mut running = self.nodes.iter().filter_map(|node| node.running.as_ref());
+        if running.any(|running| running.replica().status().members.contains(id)) {
+            self.events.push(self.now + self.plan.election / 2, Event::Start { node: id });
+        } else {
+            self.node(id).known.addresses.clear();
+            self.node(id).held_down = true;
+        }
+    }
+
+    fn begin_start(&mut self, start: Start) -> PendingStart {
+        let latest = (self.plan.election * SILENT_ELECTIONS / 4).min(LONG_SILENCE_MAX / 4);
+        let slowest = if self.rng.chance(0.5) { latest } else { Duration::ZERO };
         let answers_at =
             (0..self.nodes.len()).map(|_| self.now + self.rng.span(slowest / 2, slowest));
         PendingStart {
-            start: Start::new(contents, StateFiles::New, request),
+            start,
             began: self.now,
             answers_at: answers_at.collect(),
             has_stranger: self.rng.chance(0.5),
@@ -124,15 +164,19 @@ impl<S: Subject> World<S> {
     fn gather_evidence(&mut self, id: NodeId, pending: &mut PendingStart) -> Evidence {
         let witness =
             pending.start.forces().then(|| WitnessRecord::read(&self.node(id).disk)).flatten();
-        // A holder writes at the pace of its election timeout, which on a server is a second.
-        let elections =
-            if witness.is_some() { SILENT_PEER_MAX.as_secs() as u32 } else { SILENT_ELECTIONS };
-        let limit = self.plan.election * elections;
-        let scaled = self.now.since(pending.began).as_nanos() * SILENT_PEER_MAX.as_millis();
-        let waited = Duration::from_millis((scaled / limit.as_nanos()) as u64);
+        let mut waited = self.now.since(pending.began);
+        if !self.nodes.iter().any(|node| node.is_silent) {
+            // A holder writes at the pace of its election timeout, which on a server is a second.
+            let per_election = match witness {
+                Some(_) => Duration::from_secs(1),
+                None => LONG_SILENCE_MAX / SILENT_ELECTIONS,
+            };
+            let millis =
+                waited.as_nanos() * per_election.as_millis() / self.plan.election.as_nanos();
+            waited = Duration::from_millis(millis as u64);
+        }
         // A simulated caller's first packet has no delay, as on one machine.
-        let has_listened = waited >= pending.start.listens_for(Reach::Machine);
-        let mut evidence = Evidence { waited, has_listened, ..Evidence::default() };
+        let mut evidence = Evidence { waited, reach: Some(Reach::Machine), ..Evidence::default() };
         if let Some(request) = witness.map(|record| record.request()) {
             let watch = pending.holder.get_or_insert(HolderWatch::new(id, request.id));
             watch.on_answer(Time::ZERO + waited, &self.answer_of_carrier(id, request));
@@ -148,7 +192,7 @@ impl<S: Subject> World<S> {
             let dials = can_answer && self.has_peer(peer, id);
             // A caller's first packet arrives at once, and the process waits for its introduction.
             if dials && is_late {
-                evidence.has_listened = false;
+                evidence.has_unknown_caller = true;
             } else if dials {
                 let greeting = self.greeting(peer, id);
                 let dialled = DialledUrl::Own;
@@ -162,9 +206,10 @@ impl<S: Subject> World<S> {
                 continue;
             };
             let answer = match self.describe_cluster(peer, id) {
+                None if self.node(peer).is_silent => Answer::Silent,
                 None => Answer::Absent,
                 Some(view) if can_answer && !is_late => Answer::Member(view),
-                Some(_) => Answer::Silent(waited),
+                Some(_) => Answer::Silent,
             };
             evidence.peers.push(Peer { source, urls: self.node(peer).urls(), answer });
         }
@@ -173,7 +218,12 @@ impl<S: Subject> World<S> {
 
     /// What a running peer says about its cluster to the machine `id`.
     pub(super) fn describe_cluster(&mut self, peer: NodeId, id: NodeId) -> Option<ClusterView> {
-        let members = self.node(peer).running.as_ref()?.replica().protocol().members_in_force();
+        let replica = self.node(peer).running.as_ref()?.replica();
+        // The list includes the members that are being added, which the change itself may need.
+        let mut members = replica.protocol().members_in_force();
+        let joining =
+            Vec::from_iter(replica.status().members.all().filter(|id| !members.contains(*id)));
+        members.learners.extend(joining);
         let address = self.node(id).address;
         let holder = members.all().find(|member| self.node(*member).address == address);
         let founders = self.plan.nodes;
@@ -219,7 +269,7 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Checks that a running member reports a stranger's calls, and that neither side stops.
+    /// Checks that a stranger's first calls raise no alert, and that neither side stops.
     pub(super) fn call_as_stranger(&mut self, id: NodeId) {
         // An older release compares no histories.
         if self.greeting(id, id).credentials.is_none() {
@@ -227,12 +277,17 @@ impl<S: Subject> World<S> {
         }
         for has_quorum in [false, true] {
             let caller = stranger(id, has_quorum);
-            let mut is_only_reported = false;
+            let mut is_told_to_stop = false;
+            let mut is_reported = false;
             self.with_member(id, |member, now| {
-                is_only_reported = member.greeted_by_other_cluster(now, &caller).is_ok()
-                    && member.has_reported_conflict(caller.greeting.from);
+                is_told_to_stop = member.greeted_by_other_cluster(now, &caller).is_err();
+                is_reported = member.has_reported_conflict(caller.greeting.from);
             });
-            if !is_only_reported || self.stopped(id).is_some() {
+            if is_reported {
+                let what = format!("{id:?} raises an alert at a stranger's first call");
+                self.report_violation(("no alert without a risk", what));
+            }
+            if is_told_to_stop || self.stopped(id).is_some() {
                 self.report_violation((
                     "no stop without a cause",
                     format!("a stranger dials {id:?}, and one of the two stops"),

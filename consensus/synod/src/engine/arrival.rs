@@ -11,18 +11,15 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use synod_core::NodeId;
 use synod_net::{Address, Identity, Inbound, PageFuture, PeerListener, Transport};
-use synod_node::start::{Reach, SILENT_PEER_MAX};
+use synod_node::start::{Contents, Entry, Evidence, Reach, Request, Start, StateFiles, Step};
 use synod_node::{Caller, Greeting, LinkEvent, LoneFounder, MEMBERS_MAX, PeerReport, Rejection};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::Pages;
 
-/// A connection is slow if its caller has not introduced itself after this time.
-const SLOW_INTRODUCTION: Duration = Duration::from_secs(1);
-/// How long the only founder listens again after a slow connection has closed. A member pauses for
-/// up to a second before it dials again, and its packet may then travel far.
-const LISTEN_FOR_REDIAL: Duration = Duration::from_secs(3);
+/// How often a starting process looks at its callers and at the time.
+pub(crate) const POLL_EVERY: Duration = Duration::from_millis(40);
 
 /// Peer ports that admit nobody.
 pub struct ArrivalPort {
@@ -68,23 +65,6 @@ impl ArrivalPort {
         ArrivalPort::open(identity, listeners, pages, hosts)
     }
 
-    /// Waits for the members that have begun to dial this address, until they are among the
-    /// [callers](ArrivalPort::callers). It gives up on connections that stay silent.
-    pub async fn await_callers(&self) {
-        let mut introduced = std::pin::pin!(self.transport.await_introductions());
-        if timeout(SLOW_INTRODUCTION, &mut introduced).await.is_ok() {
-            return;
-        }
-        tracing::warn!(
-            "waiting for a connection on the peer port, which may be from a member with data"
-        );
-        if timeout(SILENT_PEER_MAX, introduced).await.is_err() {
-            tracing::warn!(
-                "that connection has stayed silent for {SILENT_PEER_MAX:?}; no longer waiting for it"
-            );
-        }
-    }
-
     /// The members that have dialled this address.
     #[must_use]
     pub fn callers(&self) -> Vec<Caller> {
@@ -96,46 +76,38 @@ impl ArrivalPort {
         self.transport.close().await;
     }
 
-    /// Who can dial a process with these peer URLs.
-    pub(crate) fn reach(urls: &[Address]) -> Reach {
-        if urls.iter().all(Address::is_local) { Reach::Machine } else { Reach::Network }
+    /// Adds the callers to the evidence of a process with these peer URLs.
+    pub(crate) fn observe(&self, urls: &[Address], evidence: &mut Evidence) {
+        let is_local = urls.iter().all(Address::is_local);
+        evidence.reach = Some(if is_local { Reach::Machine } else { Reach::Network });
+        // In the other order, a caller that introduces itself just now would be in neither field.
+        evidence.has_unknown_caller = self.transport.has_unknown_caller();
+        evidence.callers = self.callers();
     }
 
-    /// Listens for at least `duration`, until no further member seems to dial. It is for a process
-    /// that knows no peer that it could ask.
-    pub(crate) async fn listen_alone(&self, duration: Duration) {
-        let gives_up_at = Instant::now() + SILENT_PEER_MAX;
-        let mut listens_until = Instant::now() + duration;
-        loop {
-            sleep_until(listens_until).await;
-            self.await_callers().await;
-            // A member gives up a handshake that takes too long, for example because this machine
-            // is busy, and dials again. So a slow connection that closes does not show absence.
-            let was_slow = listens_until.elapsed() >= SLOW_INTRODUCTION;
-            if !was_slow || !self.callers().is_empty() || Instant::now() >= gives_up_at {
-                return;
-            }
-            tracing::warn!("a slow caller on the peer port may dial again; listening again");
-            listens_until = Instant::now() + LISTEN_FOR_REDIAL;
-        }
-    }
-
-    /// Listens briefly, and returns a report for each member that has dialled this address.
-    ///
-    /// The only founder of a cluster has no peers to ask whether the cluster exists. Without this
-    /// check it would found a second cluster after it has lost its disk.
+    /// Listens as the only founder of a cluster does, and returns a report for each member that has
+    /// dialled this address. It is for programs that start an engine themselves: the library and
+    /// the store run an [`Inquiry`](crate::joining::inquiry::Inquiry), which includes this.
     pub async fn listen(
         identity: Identity,
         listeners: Vec<PeerListener>,
         founder: LoneFounder,
     ) -> Vec<PeerReport> {
-        let hosts = identity.addresses.iter().map(|address| address.host.clone()).collect();
-        let duration = ArrivalPort::reach(&identity.addresses).listen_before_founding();
+        let urls = identity.addresses.clone();
+        let hosts = urls.iter().map(|address| address.host.clone()).collect();
         let port = ArrivalPort::open(identity, listeners, Box::new(|_, _| None), hosts);
-        port.listen_alone(duration).await;
-        let reports = port.callers().iter().map(|caller| caller.report(founder)).collect();
+        let request = Request::new(founder, founder.id, Entry::Found);
+        let mut start = Start::new(Contents::Empty, StateFiles::New, request);
+        let mut evidence = Evidence::default();
+        let began = Instant::now();
+        port.observe(&urls, &mut evidence);
+        while matches!(start.decide(&evidence), Ok(Step::Wait(_))) {
+            evidence.waited = began.elapsed();
+            sleep(POLL_EVERY).await;
+            port.observe(&urls, &mut evidence);
+        }
         port.close().await;
-        reports
+        evidence.callers.iter().map(|caller| caller.report(founder)).collect()
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
@@ -341,6 +342,10 @@ impl<W: Send + 'static> Inbound for PeerPort<W> {
 
     fn dial_progress(&self, peer: NodeId, progress: DialProgress) {
         let _ = self.inbox.push(Event::Dial(peer, progress));
+    }
+
+    fn round_trip(&self, peer: NodeId, round_trip: Duration) {
+        let _ = self.inbox.push(Event::RoundTrip(peer, round_trip));
     }
 
     fn deliver(&self, from: NodeId, messages: &mut Vec<Bytes>) {

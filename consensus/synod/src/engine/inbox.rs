@@ -4,6 +4,8 @@
 //! connections read between two event loop iterations, and the disk reports only on jobs it was
 //! given.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use synod_core::{Lsn, NodeId, Peer};
@@ -45,6 +47,8 @@ pub(crate) enum Event<W> {
     Link(NodeId, LinkEvent),
     /// The attempts to connect to a peer are slow, or have found it absent.
     Dial(NodeId, DialProgress),
+    /// A peer has answered a ping after this time.
+    RoundTrip(NodeId, Duration),
     /// The witness has answered the request of this number.
     Witness(u64, Box<WitnessAnswer>),
     /// A client requests a leadership transfer.

@@ -47,6 +47,7 @@ use synod_wal::{Log, Recovery};
 
 pub use self::applied::AppliedFile;
 pub use self::arrival::ArrivalPort;
+pub(crate) use self::arrival::POLL_EVERY;
 pub use self::disk::DiskNumbers;
 pub use self::handle::Engine;
 pub use self::scrub::Pace;

@@ -257,6 +257,7 @@ impl<S: Service> EventLoop<S> {
                 }
                 Event::Link(peer, event) => node.link(now, peer, event),
                 Event::Dial(peer, progress) => node.dial_progress(now, peer, progress),
+                Event::RoundTrip(peer, round_trip) => node.set_round_trip(peer, round_trip),
                 Event::Witness(number, answer) => node.witness_answer(now, number, *answer),
                 Event::MoveLeader(to, answer) => node.move_leader(now, to, answer),
                 Event::HandOver(answer) => node.hand_over(now, answer),

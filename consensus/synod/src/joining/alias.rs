@@ -3,6 +3,7 @@
 
 use std::net::IpAddr;
 
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use synod_core::NodeId;
 use synod_net::{Address, connect};
 use synod_node::start::Start;
@@ -20,11 +21,17 @@ pub(super) async fn find(page: &Page, start: &Start, urls: &[Address]) -> Option
     let may_be_this_process = |member: &&ListedMember| {
         !start.is_applicant() || urls.iter().chain(&member.urls).any(is_ip_address)
     };
-    let candidates: Vec<_> = page.members.iter().filter(may_be_this_process).collect();
-    let comparisons = candidates.iter().map(|member| connect::resolve_alike(&member.urls, urls));
-    let are_alike = futures_util::future::join_all(comparisons).await;
-    let position = are_alike.iter().position(|is_alike| *is_alike)?;
-    Some(candidates[position].id)
+    // The first match ends the search, because the lookup of a dead member's name may hang.
+    let mut comparisons = FuturesUnordered::new();
+    for member in page.members.iter().filter(may_be_this_process) {
+        comparisons.push(async { (member.id, connect::resolve_alike(&member.urls, urls).await) });
+    }
+    while let Some((id, is_alike)) = comparisons.next().await {
+        if is_alike {
+            return Some(id);
+        }
+    }
+    None
 }
 
 fn is_ip_address(url: &Address) -> bool {

@@ -1,17 +1,16 @@
 //! The input and output of a [`Start`]: it asks the peers, listens for callers, applies to the
-//! leader, and logs the waits. It decides nothing.
+//! leader, and logs the waits. It translates each answer into the terms of the decision, such as
+//! which listed member is at this process's address; the decision itself is the `Start`'s.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::FutureExt;
-use futures_util::future::LocalBoxFuture;
 use synod_core::NodeId;
 use synod_net::{Address, PeerSecurity};
 use synod_node::start::{
-    Answer, ClusterView, Decision, Evidence, Listing, Obstacle, Peer, Refusal, Reply,
-    SILENT_PEER_MAX, Source, Start, Step,
+    Answer, ClusterView, Decision, Evidence, Listing, Obstacle, Peer, Refusal, Reply, Source,
+    Start, Step,
 };
+use synod_node::timers::{BRIEF_SILENCE_MAX, REPORT_WAIT_AFTER};
 use synod_node::{Applicant, Decline, MemberReply, MemberRequest, WitnessRecord};
 use tokio::time::{Instant, sleep};
 
@@ -23,9 +22,6 @@ use super::remote::{self, Occupant, RequestError};
 use super::survey::{Question, Survey, Surveyor, other_members};
 use crate::engine::ArrivalPort;
 use crate::witness::Stores;
-
-/// The first log line about a wait comes after this time.
-const FIRST_REPORT: Duration = Duration::from_secs(1);
 
 /// The starting process, as its host describes it.
 pub struct Process<'a> {
@@ -70,8 +66,6 @@ pub struct Inquiry<'a> {
     start: Start,
     process: Process<'a>,
     surveyor: Surveyor,
-    /// Ends when the process has listened long enough; `None` from then on.
-    listening: Option<LocalBoxFuture<'a, ()>>,
     evidence: Evidence,
     /// The URLs and the outcome of each peer, in the order of the evidence.
     peers: Vec<Vec<Address>>,
@@ -89,22 +83,11 @@ impl<'a> Inquiry<'a> {
     /// Prepares the inquiry. Nothing is sent unless the decision needs an answer.
     #[must_use]
     pub fn new(start: Start, process: Process<'a>) -> Inquiry<'a> {
-        let duration = start.listens_for(ArrivalPort::reach(&process.urls));
-        let listening = match process.port {
-            Some(port) if process.listed.is_empty() => {
-                Some(port.listen_alone(duration).boxed_local())
-            }
-            Some(port) if start.is_applicant() => {
-                Some(sleep(duration).then(|()| port.await_callers()).boxed_local())
-            }
-            _ => None,
-        };
         Inquiry {
             surveyor: Surveyor::asking(question(&start, &process)),
             claimed_urls: process.urls.clone(),
             start,
             process,
-            listening,
             evidence: Evidence::default(),
             peers: Vec::new(),
             survey: Survey::default(),
@@ -142,6 +125,9 @@ impl<'a> Inquiry<'a> {
                 obstacle,
                 Obstacle::Listening | Obstacle::SilentPeers(_) | Obstacle::Holder
             );
+            // The next decision sees the time from before this wait. So after a stall of this
+            // process, it first reads the answers and calls that have arrived meanwhile.
+            self.evidence.waited = self.began.elapsed();
             if is_for_host && self.is_report_due() {
                 // An application to a distant leader can take so long that a report is due after
                 // each one. Without new answers, this process would apply to a dead leader forever.
@@ -151,7 +137,8 @@ impl<'a> Inquiry<'a> {
             if has_applied {
                 self.pause().await;
             } else {
-                self.await_news().await;
+                self.ask_peers();
+                self.surveyor.await_outcome().await;
             }
         }
     }
@@ -159,10 +146,12 @@ impl<'a> Inquiry<'a> {
     /// Completes `Step::CheckBackup`.
     pub fn note_backup(&mut self, has_earlier_backup: bool) {
         self.evidence.has_earlier_backup = Some(has_earlier_backup);
+        self.evidence.waited = self.began.elapsed();
     }
 
     /// Waits before a step is tried again, and asks the peers meanwhile.
     pub async fn pause(&mut self) {
+        self.evidence.waited = self.began.elapsed();
         self.ask_peers();
         sleep(RETRY).await;
     }
@@ -170,7 +159,7 @@ impl<'a> Inquiry<'a> {
     /// Whether it is time for another log line about the wait.
     pub fn is_report_due(&mut self) -> bool {
         let now = Instant::now();
-        let is_due = now >= *self.report_at.get_or_insert(now + FIRST_REPORT);
+        let is_due = now >= *self.report_at.get_or_insert(now + REPORT_WAIT_AFTER);
         if is_due {
             self.report_at = Some(now + REPORT);
         }
@@ -210,23 +199,12 @@ impl<'a> Inquiry<'a> {
         }
     }
 
-    async fn await_news(&mut self) {
-        self.ask_peers();
-        let Some(listening) = &mut self.listening else {
-            return self.surveyor.await_outcome().await;
-        };
-        tokio::select! {
-            () = listening => self.listening = None,
-            () = self.surveyor.await_outcome() => {}
-        }
-    }
-
     /// Brings the evidence up to date.
     fn gather(&mut self) {
         self.surveyor.collect();
-        self.evidence.waited = self.began.elapsed();
-        self.evidence.has_listened = self.listening.is_none();
-        self.evidence.callers = self.process.port.map(ArrivalPort::callers).unwrap_or_default();
+        if let Some(port) = self.process.port {
+            port.observe(&self.process.urls, &mut self.evidence);
+        }
         self.evidence.holder =
             self.holder.as_ref().map(|reader| reader.findings.lock().watch.clone());
         self.evidence.peers.clear();
@@ -266,7 +244,7 @@ impl<'a> Inquiry<'a> {
         }
         let Some((address, outcome)) = self.surveyor.outcome_of(&urls) else { return };
         let answer = match &outcome {
-            Outcome::Unknown(_) => Answer::Silent(self.surveyor.silence_of(&address)),
+            Outcome::Unknown(_) => Answer::Silent,
             Outcome::Absent(_) => Answer::Absent,
             Outcome::Answer(Occupant::Etcd(_)) => Answer::Etcd,
             Outcome::Answer(Occupant::Member(page)) => Answer::Member(self.view_of(page)),
@@ -341,20 +319,24 @@ impl<'a> Inquiry<'a> {
         if let Ok(Step::Wait(Obstacle::SilentPeers(step))) = decision {
             self.delayed_step = Some(step);
             if self.is_report_due() {
-                let peers = self.silent_for(Duration::ZERO);
+                let peers = self.silent_peers();
                 tracing::warn!(peers, "waiting for peers before {step}");
             }
         } else if let Some(step) = self.delayed_step.take() {
-            let peers = self.silent_for(SILENT_PEER_MAX);
-            if !peers.is_empty() {
+            let peers = self.silent_peers();
+            if !peers.is_empty() && decision.is_ok() && self.evidence.waited >= BRIEF_SILENCE_MAX {
                 tracing::warn!(
                     peers,
-                    "peers have stayed silent for {SILENT_PEER_MAX:?}; no longer waiting for them \
-                     before {step}"
+                    "peers have stayed silent; no longer waiting for them before {step}"
                 );
             }
         }
         match decision {
+            Ok(Step::Wait(Obstacle::Listening)) if self.is_report_due() => {
+                tracing::info!(
+                    "listening for members of an existing cluster, before starting without data"
+                );
+            }
             Ok(Step::Wait(Obstacle::Holder)) if self.is_report_due() => {
                 self.warn_of_holder("watching whether the other member still writes to the witness, before continuing alone");
             }
@@ -390,12 +372,11 @@ impl<'a> Inquiry<'a> {
         tracing::warn!(url = reader.location, error, "{message}");
     }
 
-    /// The peers that have been asked in vain for at least this long, each with the failed step.
-    fn silent_for(&self, duration: Duration) -> String {
+    /// The peers that have been asked in vain, each with the failed step.
+    fn silent_peers(&self) -> String {
         let mut silent = Vec::new();
         for (peer, (address, outcome)) in self.evidence.peers.iter().zip(&self.survey.0) {
-            if let (Answer::Silent(silence), Outcome::Unknown(why)) = (peer.answer, outcome)
-                && silence >= duration
+            if let Outcome::Unknown(why) = outcome
                 && self.start.asks(peer.source)
             {
                 silent.push(format!("{address} ({why})"));

@@ -25,7 +25,7 @@ pub enum Outcome<T> {
     /// A process has answered.
     Answer(T),
     /// No peer is there, for this reason, and waiting would not change that: the connection is
-    /// refused or closed at once, the name does not exist, or one side rejects the other's TLS.
+    /// refused or closed at once, or one side rejects the other's TLS.
     Absent(String),
     /// A peer may be there. The text names the step that has failed.
     Unknown(String),

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::page::Page;
 use super::question::{Outcome, RETRY};
 use super::remote::{self, Occupant};
+use crate::engine::POLL_EVERY;
 
 /// How long [`Surveyor::take`] waits for its answers. Later answers count in a later call.
 const ROUND: Duration = Duration::from_secs(1);
@@ -35,8 +36,6 @@ pub struct Surveyor {
 
 struct UrlState {
     latest: Outcome<Occupant>,
-    /// When the URL was first asked, or last gave an outcome other than silence.
-    heard_at: Instant,
     /// When the next question may begin; `None` while a question is in flight.
     ask_at: Option<Instant>,
 }
@@ -81,7 +80,7 @@ impl Surveyor {
     pub(super) fn ask(&mut self, urls: &[Address]) {
         let now = Instant::now();
         for url in urls {
-            let unasked = || UrlState { latest: unanswered(), heard_at: now, ask_at: Some(now) };
+            let unasked = || UrlState { latest: unanswered(), ask_at: Some(now) };
             let state = self.urls.entry(url.clone()).or_insert_with(unasked);
             let Some(ask_at) = state.ask_at.take() else { continue };
             let question = (self.question)(url.clone());
@@ -95,13 +94,13 @@ impl Surveyor {
         }
     }
 
-    /// Waits until a question has ended, but at most for [`RETRY`].
+    /// Waits until a question has ended, but at most for [`POLL_EVERY`].
     pub(super) async fn await_outcome(&mut self) {
         tokio::select! {
             Some(ended) = self.in_flight.join_next() => {
                 self.record(ended.expect("a question does not panic"));
             }
-            () = sleep(RETRY) => {}
+            () = sleep(POLL_EVERY) => {}
         }
     }
 
@@ -113,13 +112,9 @@ impl Surveyor {
     }
 
     fn record(&mut self, (url, outcome): (Address, Outcome<Occupant>)) {
-        let now = Instant::now();
         let state = self.urls.get_mut(&url).expect("it was asked");
-        if !matches!(outcome, Outcome::Unknown(_)) {
-            state.heard_at = now;
-        }
         state.latest = outcome;
-        state.ask_at = Some(now + RETRY);
+        state.ask_at = Some(Instant::now() + RETRY);
     }
 
     /// The outcome for a member: its first answer, or else silence if any of its URLs is silent.
@@ -132,11 +127,6 @@ impl Surveyor {
             Outcome::Unknown(_) => 1,
             Outcome::Absent(_) => 2,
         })
-    }
-
-    /// For how long a silent URL has been asked in vain.
-    pub(super) fn silence_of(&self, url: &Address) -> Duration {
-        self.urls.get(url).map_or(Duration::ZERO, |state| state.heard_at.elapsed())
     }
 }
 

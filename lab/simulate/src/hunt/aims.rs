@@ -149,7 +149,10 @@ const AIMS: &[Aim] = &[
     Aim {
         flags: "--faults growth,late-mount --nodes 1 --seconds 5",
         conditions: &[NO_DETECTOR, SHORT_TIMEOUT],
-        mutants: &[("node", "asks-only-founders believes-strangers")],
+        mutants: &[
+            ("node", "asks-only-founders believes-strangers"),
+            ("node", "ignores-unknown-caller alerts-at-every-stranger"),
+        ],
     },
     Aim {
         flags: "--faults growth,missed-restore --nodes 1 --seconds 5",
@@ -223,6 +226,21 @@ const AIMS: &[Aim] = &[
                 --option log_bytes_max=2000 --option backlog_bytes_max=1000000",
         conditions: &[NO_DETECTOR],
         mutants: &[("store", "reclaims-once receives-second-copy ignores-full-volume")],
+    },
+    Aim {
+        flags: "--faults none --nodes 3 --seconds 1",
+        conditions: &[SHORT_TIMEOUT],
+        mutants: &[("node", "waits-long-for-silence")],
+    },
+    Aim {
+        flags: "--faults none --nodes 5 --seconds 1 --option lease_reads=off",
+        conditions: &[DETECTOR, NO_PREFERENCE, LONG_TIMEOUT],
+        mutants: &[("node", "elections-ignore-round-trip")],
+    },
+    Aim {
+        flags: "--faults members --nodes 3 --seconds 1",
+        conditions: &[NO_DETECTOR, SHORT_TIMEOUT, REQUESTED_CHANGES],
+        mutants: &[("node", "joiner-waits-long")],
     },
     Aim {
         flags: "--faults older-release --nodes 3 --seconds 5",

@@ -105,7 +105,7 @@ pub(crate) fn new_command_beside_barred(seed: u64, mutant: Option<&str>) -> RunR
 /// blackout.
 pub(crate) fn late_mount_before_blackout(seed: u64, mutant: Option<&str>) -> RunResult {
     let (mut plan, stray) = (plan(RAFT, seed, mutant, &[]), NodeId(1));
-    // The founder waits up to 30 s for its silent peers before it starts.
+    // The founder waits for its silent peers before it starts.
     let start_alone = TIMEOUT * 35;
     let unmount = Fault::Accident { target: Target::Node(stray), lasts: TIMEOUT * 120, draw: 0 };
     schedule(&mut plan, MILLISECOND, FaultKind::LateMount, unmount);

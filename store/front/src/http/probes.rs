@@ -10,7 +10,7 @@ use super::Scope;
 use crate::backend::Backend;
 use crate::body::Body;
 use crate::service::Service;
-use crate::service::probe::{Check, Freshness};
+use crate::service::probe::{Check, Freshness, STARTING};
 
 /// Handles the request if it is for one of these pages.
 pub(super) async fn serve(
@@ -43,6 +43,10 @@ pub(super) async fn serve(
     Some(match page {
         "health" => health(service, query).await,
         "livez" => checks(service, "livez", &Check::LIVE, only, query).await,
+        // No query may exclude this.
+        "readyz" if !service.backend().admits_clients() => {
+            text(StatusCode::SERVICE_UNAVAILABLE, format!("[-]start failed: {STARTING}\n"))
+        }
         "readyz" => {
             let mut all = Check::READY.to_vec();
             if service.backend().witness_status().is_some() {

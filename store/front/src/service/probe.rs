@@ -12,6 +12,9 @@ use crate::call::stream::{Inbox, Outbox};
 use crate::outcome::Failure;
 use crate::status::{Code, Status};
 
+/// Why a member fails its checks before it admits clients.
+pub(crate) const STARTING: &str = "synod: this member is starting, and does not serve clients yet";
+
 /// The scope of a health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Freshness {
@@ -112,6 +115,9 @@ impl Service {
             Freshness::Local => self.read_locally(),
             Freshness::Linearizable if self.backend.lacks_leader() => {
                 return Err("RAFT NO LEADER".to_owned());
+            }
+            Freshness::Linearizable if !self.backend.admits_clients() => {
+                return Err(STARTING.to_owned());
             }
             Freshness::Linearizable => self.readable().await,
         };

@@ -8,16 +8,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use serde_json::{Value, json};
 use synod::joining::question::fetch;
 use synod_core::NodeId;
-use synod_front::backend::Backend;
+use synod_front::backend::{Backend, MemberInfo};
 use synod_front::background::run_long;
 use synod_front::contract::{Call, Level};
 use synod_front::values::Address;
 use synod_kv::op::{Alarm, AlarmAction, AlarmKind, Op};
 use synod_net::PeerSecurity;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::Handle;
 use crate::config::CorruptionChecks;
@@ -26,6 +28,8 @@ use crate::config::CorruptionChecks;
 pub(super) const HASH_PAGE: &str = "/members/hashkv";
 /// How long a member may take to hash its history. It is then left out of the comparison.
 const HASH_MAX: Duration = Duration::from_secs(60);
+/// How often a member that waits for a peer's hash checks that the peer is still connected.
+const CHECK_CONNECTION_EVERY: Duration = Duration::from_millis(100);
 
 /// A hash of the history up to a revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,25 +98,46 @@ fn outliers(hashes: &BTreeMap<NodeId, Hash>) -> Vec<NodeId> {
     hashes.iter().filter(|(_, hash)| Some(hash.hash) != prevailing).map(|(id, _)| *id).collect()
 }
 
+/// A peer's hash up to a revision, from whichever of its URLs answers first. `None` if the peer is
+/// not connected, or disconnects before it answers: a dead machine must not be waited for.
+async fn of_peer(
+    node: &Handle,
+    security: &PeerSecurity,
+    peer: &MemberInfo,
+    revision: i64,
+) -> Option<Hash> {
+    let path = format!("{HASH_PAGE}?revision={revision}");
+    let whose = whose(node.identity().cluster, peer.id);
+    let ask = async |url: &String| {
+        let address = Address::parse("peer-urls", url).ok()?;
+        parse(&fetch(&address, &path, security, HASH_MAX).await.answer().ok()??, &whose)
+    };
+    let mut answers: FuturesUnordered<_> = peer.peer_urls.iter().map(ask).collect();
+    while node.is_connected(peer.id) {
+        match timeout(CHECK_CONNECTION_EVERY, answers.next()).await {
+            Ok(Some(Some(hash))) => return Some(hash),
+            Ok(None) => break,
+            Ok(Some(None)) | Err(_) => {}
+        }
+    }
+    None
+}
+
 /// Compares the members' histories up to a revision (0: the current one), and returns the members
-/// that differ. Members that do not answer, have not reached that revision, or have compacted to
-/// another revision are left out.
+/// that differ. Members that are not connected, have not reached that revision, or have compacted
+/// to another revision are left out.
 async fn compare(node: &Handle, security: &PeerSecurity, revision: i64) -> Vec<NodeId> {
     let Some(mine) = own(node, revision).await else { return Vec::new() };
     let me = node.identity().member;
+    let mut peers = node.members();
+    peers.retain(|member| member.id != me);
+    let answers = join_all(peers.iter().map(|peer| of_peer(node, security, peer, mine.revision)));
     let mut hashes = BTreeMap::from([(me, mine)]);
-    for member in node.members().into_iter().filter(|member| member.id != me) {
-        for url in &member.peer_urls {
-            let Ok(address) = Address::parse("peer-urls", url) else { continue };
-            let path = format!("{HASH_PAGE}?revision={}", mine.revision);
-            let answer = fetch(&address, &path, security, HASH_MAX).await.answer();
-            let whose = whose(node.identity().cluster, member.id);
-            if let Some(hash) = answer.ok().flatten().and_then(|answer| parse(&answer, &whose)) {
-                if (hash.compacted, hash.revision) == (mine.compacted, mine.revision) {
-                    hashes.insert(member.id, hash);
-                }
-                break;
-            }
+    for (peer, answer) in peers.iter().zip(answers.await) {
+        if let Some(hash) = answer
+            && (hash.compacted, hash.revision) == (mine.compacted, mine.revision)
+        {
+            hashes.insert(peer.id, hash);
         }
     }
     let found = outliers(&hashes);

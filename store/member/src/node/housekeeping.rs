@@ -1,9 +1,11 @@
-//! Background tasks of a member: the quota, its alarm, and automatic compaction.
+//! Background tasks of a member: the quota, its alarm, automatic compaction, and noticing a disk
+//! that hangs.
 //!
-//! All propose commands as clients do, and retry after failures. The quota and compaction are left
+//! The first three propose commands as clients do, and retry after failures. The quota and compaction are left
 //! to the *coordinator*: the leader, or the member that stands in for one in a leaderless protocol.
 
 use std::collections::VecDeque;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use synod_core::NodeId;
@@ -17,6 +19,9 @@ use crate::config::AutoCompaction;
 
 /// The pause before a retry.
 const RETRY: Duration = Duration::from_millis(500);
+/// A disk counts as stalled after two election timeouts. After this further time, a write has
+/// reached the request timeout.
+const HUNG_AFTER: Duration = Duration::from_secs(5);
 
 /// Sets the cluster's quota to `bytes` (0: no limit) whenever this member becomes the coordinator.
 pub(crate) async fn keep_quota(node: Handle, bytes: u64) {
@@ -162,6 +167,19 @@ async fn compact_to(node: &Handle, revision: i64) {
     match node.propose(op).await {
         Ok(reply) if reply.result.is_ok() => tracing::info!(revision, "completed auto compaction"),
         outcome => tracing::warn!(revision, ?outcome, "failed auto compaction"),
+    }
+}
+
+/// Notes when the log's disk has stalled for so long that every write times out. A full disk does
+/// not count: its operator needs reads to find what can be deleted.
+pub(crate) async fn watch_disk(node: Handle) {
+    let mut working_at = Instant::now();
+    loop {
+        sleep(HUNG_AFTER / 10).await;
+        if !node.is_disk_stalled() || node.is_disk_full() {
+            working_at = Instant::now();
+        }
+        node.0.is_disk_hung.store(working_at.elapsed() >= HUNG_AFTER, Relaxed);
     }
 }
 

@@ -68,7 +68,9 @@ impl Handle {
             store,
             proposals: Proposals::default(),
             founders,
+            admits_clients: watch::Sender::new(false),
             stopping: watch::Sender::new(false),
+            is_disk_hung: false.into(),
             scrubbed: watch::Sender::new(0),
             needless_alarm: Notify::new(),
             values_lost: 0.into(),
@@ -93,7 +95,24 @@ impl Handle {
         }
     }
 
-    /// Waits until the client port may open; false if the member stops first.
+    /// Whether this member can send to a peer at present.
+    pub(crate) fn is_connected(&self, peer: NodeId) -> bool {
+        let links = self.engine().peer_numbers();
+        links.iter().any(|(id, numbers)| *id == peer && numbers.connected.load(Relaxed))
+    }
+
+    /// Waits until the [gate](crate::gate) admits clients; false if the member stops first.
+    pub(crate) async fn admitted_clients(&self) -> bool {
+        let mut admits = self.0.admits_clients.subscribe();
+        let mut stopping = self.0.stopping.subscribe();
+        tokio::select! {
+            biased;
+            admits = admits.wait_for(|admits| *admits) => admits.is_ok(),
+            _ = stopping.wait_for(|stop| *stop) => false,
+        }
+    }
+
+    /// Waits until the state is no older than before the restart; false if the member stops first.
     pub(crate) async fn opened(&self) -> bool {
         let mut opened = self.engine().signals();
         let mut stopping = self.0.stopping.subscribe();
@@ -160,6 +179,10 @@ impl Backend for Handle {
     }
 
     fn read_barrier(&self) -> BoxFuture<'_, Result<(), Failure>> {
+        // Health checks take a linearizable read for a sign that writes work, as is true of etcd.
+        if self.0.is_disk_hung.load(Relaxed) && self.is_disk_stalled() {
+            return Box::pin(std::future::ready(Err(Failure::TimedOut(synod_node::Cause::Plain))));
+        }
         Box::pin(self.engine().barrier())
     }
 
@@ -245,6 +268,10 @@ impl Backend for Handle {
                 self.engine().inspect(move |pow| crate::chain::ChainPage::of(pow, height)).await?;
             Some(page.to_json())
         })
+    }
+
+    fn admits_clients(&self) -> bool {
+        *self.0.admits_clients.borrow()
     }
 
     fn is_disk_full(&self) -> bool {

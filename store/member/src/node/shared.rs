@@ -1,6 +1,6 @@
 //! What the node's task and the services share.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 use synod::engine::Engine;
@@ -24,7 +24,11 @@ pub(crate) struct Shared {
     pub(crate) proposals: Proposals,
     /// The initial members, used until they have published their names and URLs.
     pub(crate) founders: Vec<MemberInfo>,
+    /// Set by the [gate](crate::gate).
+    pub(crate) admits_clients: watch::Sender<bool>,
     pub(crate) stopping: watch::Sender<bool>,
+    /// Whether the log's disk has completed no write for longer than a client waits.
+    pub(crate) is_disk_hung: AtomicBool,
     /// The revision of the last compaction whose memory has been freed. This is unrelated to the
     /// scrub that looks for damage in files.
     pub(crate) scrubbed: watch::Sender<i64>,

@@ -9,14 +9,13 @@ use synod::joining::question::RETRY;
 use synod::joining::remote::{self, RequestError};
 use synod::joining::survey::Surveyor;
 use synod_net::{Address, PeerSecurity, PeerTls};
-use synod_node::start::SILENT_PEER_MAX;
 use synod_node::{Decline, MemberReply, MemberRequest};
 use synod_tls::client::ClientFiles;
 
 use crate::config::InitialCluster;
 
-/// How long `synod scale` waits for a leader while it knows of no member to remove, and no
-/// member is silent. It then reports that the list is unconfirmed.
+/// How long `synod scale` waits for a leader while it knows of no member to remove. It then
+/// reports that the list is unconfirmed.
 const IDLE_MAX: Duration = Duration::from_secs(15);
 
 /// How scaling has ended without an error.
@@ -87,8 +86,7 @@ pub async fn scale(
             Err(RequestError::Other(reason)) => reason,
         };
         let is_in_progress = leader.is_some() || !surplus.is_empty();
-        let idle_max = if survey.is_complete() { IDLE_MAX } else { SILENT_PEER_MAX };
-        if !is_in_progress && since.elapsed() >= timeout.min(idle_max) {
+        if !is_in_progress && since.elapsed() >= timeout.min(IDLE_MAX) {
             return Ok(Scaled::Unconfirmed(reason));
         }
         if since.elapsed() >= timeout {

@@ -11,12 +11,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use synod_backup::{Client, DirectoryName, Error, Location, System};
 use synod_front::backend::Backend;
-use synod_node::start::SILENT_PEER_MAX;
+use synod_node::timers::REPORT_WAIT_AFTER;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
@@ -24,9 +23,6 @@ use crate::config::{InitialCluster, Settings};
 use crate::error::MemberError;
 use crate::node::Handle;
 
-/// How long a founder waits for a `--backup-url` that refuses the listing or the connection, before
-/// it starts without it. A bucket that is silent or overloaded gets as long as a silent peer.
-const LISTING_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The pause after a listing has failed.
 const LISTING_RETRY: Duration = Duration::from_secs(10);
 /// The pause before a read barrier is requested again.
@@ -55,19 +51,22 @@ pub(crate) struct BackupCheck {
     pub(crate) pending: Option<PendingCheck>,
 }
 
-/// Lists the backup before a founder's first start.
+/// Lists the backup before a founder's first start, and waits at most `limit` for the result.
 ///
 /// # Errors
 /// If no thread can be started.
-pub(crate) async fn check(settings: &Settings) -> Result<BackupCheck, MemberError> {
+pub(crate) async fn check(
+    settings: &Settings,
+    limit: Duration,
+) -> Result<BackupCheck, MemberError> {
     let Some(Ok(backup)) = &settings.backup else { return Ok(BackupCheck::default()) };
     let cluster_ids = ClusterIds::of(&settings.founding.cluster);
-    let is_refusing = Arc::new(AtomicBool::new(false));
-    let mut listing = start_listing(backup.location.clone(), is_refusing.clone())?;
-    let mut listed = timeout(LISTING_WAIT_MAX, &mut listing).await;
-    if listed.is_err() && !is_refusing.load(Relaxed) {
+    let mut listing = start_listing(backup.location.clone())?;
+    let unreported = limit.min(REPORT_WAIT_AFTER);
+    let mut listed = timeout(unreported, &mut listing).await;
+    if listed.is_err() {
         tracing::warn!(url = %backup.location, "waiting for the bucket before creating the cluster");
-        listed = timeout(SILENT_PEER_MAX - LISTING_WAIT_MAX, &mut listing).await;
+        listed = timeout(limit - unreported, &mut listing).await;
     }
     let Ok(Ok(directories)) = listed else {
         tracing::warn!(
@@ -168,15 +167,11 @@ impl ClusterIds {
 }
 
 /// Lists the URL on another thread, until that succeeds or the receiver is dropped.
-/// `is_refusing` says whether the last attempt has failed for a reason that waiting will not change.
-fn start_listing(
-    location: Location,
-    is_refusing: Arc<AtomicBool>,
-) -> Result<oneshot::Receiver<Vec<DirectoryName>>, MemberError> {
+fn start_listing(location: Location) -> Result<oneshot::Receiver<Vec<DirectoryName>>, MemberError> {
     let (mut sender, receiver) = oneshot::channel();
     let work = async move || {
         let directories = tokio::select! {
-            directories = list_with_retries(&location, is_refusing) => directories,
+            directories = list_with_retries(&location) => directories,
             () = sender.closed() => return,
         };
         // The member may have stopped.
@@ -187,15 +182,10 @@ fn start_listing(
     Ok(receiver)
 }
 
-async fn list_with_retries(
-    location: &Location,
-    is_refusing: Arc<AtomicBool>,
-) -> Vec<DirectoryName> {
-    let note =
-        move |error: &Error| is_refusing.store(!matches!(error, Error::Unavailable(_)), Relaxed);
+async fn list_with_retries(location: &Location) -> Vec<DirectoryName> {
     let mut is_logged = false;
     loop {
-        match list(location, note.clone()).await.inspect_err(&note) {
+        match list(location).await {
             Ok(directories) => return directories,
             Err(error) if !is_logged => {
                 tracing::warn!(url = %location, %error, "cannot list --backup-url; retrying");
@@ -207,11 +197,8 @@ async fn list_with_retries(
     }
 }
 
-async fn list(
-    location: &Location,
-    on_retry: impl Fn(&Error) + Send + Sync + 'static,
-) -> Result<Vec<DirectoryName>, Error> {
-    let client = Client::new(location.open()?, Arc::new(System)).on_retry(on_retry);
+async fn list(location: &Location) -> Result<Vec<DirectoryName>, Error> {
+    let client = Client::new(location.open()?, Arc::new(System));
     DirectoryName::list(&client).await
 }
 

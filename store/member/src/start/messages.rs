@@ -66,16 +66,19 @@ pub(super) fn describe_refusal(
              `synod snapshot restore`"
         ),
         Refusal::ForceBesidePeer(peer) => format!(
-            "--force-new-cluster: another member of this cluster is running at {} and would \
-             continue without this one: stop the others permanently first, or start without this flag{}",
+            "--force-new-cluster: another member of this cluster is running at {}, and this flag \
+             is only for a cluster whose other members are all down. To rejoin that member, start \
+             without the flag. {}{}",
             survey.0[peer].0,
+            remedy::separate_cluster(settings),
             newer_data(settings, survey).unwrap_or_default()
         ),
-        Refusal::ForceBesideHolder => "--force-new-cluster: the other member still writes to the \
-             witness, so it is serving: repair the link and start without this flag, or stop that \
-             member permanently first. --witness-ignore-holder overrides this, and two clusters \
-             then accept writes"
-            .to_owned(),
+        Refusal::ForceBesideHolder => format!(
+            "--force-new-cluster: the other member still writes to the witness, so it is serving: \
+             repair the link and start without this flag. {}. --witness-ignore-holder overrides \
+             this check, and two clusters then accept writes",
+            remedy::separate_cluster(settings)
+        ),
         Refusal::NobodyToAsk if settings.auto_replace => format!(
             "--auto-replace: {directory} has no usable data, and --initial-cluster lists no other \
              member to copy it from: list the running members, or restore a backup"
@@ -117,6 +120,10 @@ pub(super) fn describe_refusal(
 /// A sentence on the peer that has applied the most, if that is more than this member has. After
 /// the loss of a holder, a read replica may have its last writes.
 fn newer_data(settings: &Settings, survey: &Survey) -> Option<String> {
+    // A cluster with a leader needs no recovery.
+    if survey.leaders().next().is_some() {
+        return None;
+    }
     let paths = Paths::of(&settings.data_dir);
     let cluster = Membership::read(&paths).ok()??.cluster;
     let own = AppliedFile::read(&paths.state, u64::MAX).0;
@@ -128,8 +135,8 @@ fn newer_data(settings: &Settings, survey: &Survey) -> Option<String> {
     });
     let (applied, address) = members.max().filter(|(applied, _)| *applied > own)?;
     Some(format!(
-        ". The member at {address} has newer data (index {applied}, and {own} here): force that \
-         member instead, even if it is a read replica"
+        ". The member at {address} has newer data (index {applied}, and {own} here): if the cluster \
+         has lost its quorum permanently, force that member instead, even if it is a read replica"
     ))
 }
 

@@ -151,8 +151,8 @@ impl Starter<'_> {
                 Step::Wait(obstacle) => {
                     messages::log_wait(settings, start, obstacle, inquiry.survey())
                 }
-                Step::CheckBackup => {
-                    backup_check = earlier_backup::check(settings).await?;
+                Step::CheckBackup(limit) => {
+                    backup_check = earlier_backup::check(settings, limit).await?;
                     inquiry.note_backup(backup_check.has_found());
                 }
                 Step::Restore(state) => {
