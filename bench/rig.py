@@ -138,6 +138,7 @@ class Member:
     peer_url: str
     data: str
     log: str
+    peer_port: int = 0
     pid: int = 0
 
     @property

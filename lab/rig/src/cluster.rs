@@ -21,7 +21,7 @@ use crate::network::{Latency, Link, Network};
 use crate::port::Port;
 use crate::process::Launch;
 use crate::program::Program;
-use crate::slow::{Machine, OBSERVER, SlowNetwork};
+use crate::slow::{Conditions, Machine, OBSERVER, SlowNetwork};
 use crate::wait::wait_for;
 
 /// The flags of a member that joins a running cluster.
@@ -41,7 +41,8 @@ pub struct Builder {
     tls: Tls,
     latency: Option<Latency>,
     has_second_network: bool,
-    is_slow: bool,
+    /// Set if each member has a machine of its own.
+    conditions: Option<Conditions>,
     directory: Option<PathBuf>,
     logs: Option<PathBuf>,
     name_prefix: String,
@@ -67,7 +68,13 @@ impl Builder {
 
     /// Uses the [slow profile](crate::slow), which has mutual TLS, and allows cuts without relays.
     pub fn slow(self) -> Builder {
-        Builder { is_slow: true, tls: Tls::Mutual, ..self }
+        Builder { conditions: Some(Conditions::slow()), tls: Tls::Mutual, ..self }
+    }
+
+    /// Gives each member a machine as in the slow profile, but without TLS, and on a fast network
+    /// until [`Cluster::set_conditions`] changes that.
+    pub fn on_machines(self) -> Builder {
+        Builder { conditions: Some(Conditions::default()), ..self }
     }
 
     /// Keeps the members' data below this directory, which is not deleted, instead of a temporary
@@ -92,8 +99,11 @@ impl Builder {
     /// If ports, directories, the certificate or keys cannot be created, or this system cannot run
     /// the slow profile.
     pub fn prepare(self) -> Result<Cluster> {
+        let is_slow =
+            self.conditions.as_ref().is_some_and(|conditions| conditions.has_dead_addresses);
+        let has_other_tls = is_slow && self.tls != Tls::Mutual;
         ensure!(
-            !self.is_slow || (self.tls == Tls::Mutual && self.latency.is_none()),
+            self.conditions.is_none() || (!has_other_tls && self.latency.is_none()),
             "the slow profile has mutual TLS and a network of its own, so it cannot have relays or other TLS"
         );
         let network = self.latency.map(Network::new).transpose()?;
@@ -114,12 +124,12 @@ impl Builder {
         }
         // A peer port compares a caller's address with its certificate.
         let observer = OBSERVER.to_string();
-        let hosts: &[&str] = if self.is_slow { &[HOST, &observer] } else { &[HOST] };
+        let hosts: &[&str] = if self.conditions.is_some() { &[HOST, &observer] } else { &[HOST] };
         let security = Security::create(self.tls, hosts, &directory.join("tls"))?;
         let mut slow = None;
-        if let Some(security) = security.as_ref().filter(|_| self.is_slow) {
-            let network = SlowNetwork::new(directory.join("machines"))?;
-            let client = network.add_machine("client", None, security)?;
+        if let Some(conditions) = self.conditions {
+            let network = SlowNetwork::new(directory.join("machines"), conditions)?;
+            let client = network.add_machine("client", None, security.as_ref())?;
             slow = Some(SlowProfile { network, client });
         }
         let cluster = Cluster {
@@ -223,7 +233,7 @@ impl Cluster {
             tls: Tls::None,
             latency: None,
             has_second_network: false,
-            is_slow: false,
+            conditions: None,
             directory: None,
             logs: None,
             name_prefix: "m".to_owned(),
@@ -308,9 +318,18 @@ impl Cluster {
     }
 
     fn create_machine(&self, name: &str, member: Option<usize>) -> Result<Machine> {
-        let profile = self.slow.as_ref().zip(self.security.as_ref());
-        let (slow, security) = profile.context("only the slow profile has machines")?;
-        slow.network.add_machine(name, member, security)
+        let slow = self.slow.as_ref().context("only the slow profile has machines")?;
+        slow.network.add_machine(name, member, self.security.as_ref())
+    }
+
+    /// Changes the network between the members' machines.
+    ///
+    /// # Errors
+    /// If the members have no machines.
+    pub fn set_conditions(&self, conditions: Conditions) -> Result<()> {
+        let slow = self.slow.as_ref().context("the members have no machines of their own")?;
+        slow.network.set_conditions(conditions);
+        Ok(())
     }
 
     /// Starts all members that are not running, without waiting until they serve.
@@ -457,7 +476,8 @@ impl Cluster {
     }
 
     fn locate_on(machine: Machine, slow: &SlowProfile) -> Result<Location> {
-        let url = |port| format!("https://{}:{port}", machine.name);
+        let scheme = if machine.certificate.is_some() { "https" } else { "http" };
+        let url = |port| format!("{scheme}://{}:{port}", machine.name);
         Ok(Location {
             client: slow.network.forward(&machine, CLIENT_PORT).context(NO_PORTS)?,
             peer: slow.network.forward(&machine, PEER_PORT).context(NO_PORTS)?,
@@ -501,7 +521,7 @@ impl Cluster {
         ]);
         member.add_flags(extra);
         if let Some(security) = &self.security {
-            let own = member.machine.as_ref().map(|machine| &machine.certificate);
+            let own = member.machine.as_ref().and_then(|machine| machine.certificate.as_ref());
             member.add_flags(security.flags(own.unwrap_or(&security.certificate)));
         }
         member.add_flags(&self.program.flags);

@@ -24,6 +24,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use synod_rig::slow::Conditions;
 use synod_rig::{
     Cluster, Latency, Member, Process, Program, SlowDisk, Supervisor, Tls, interrupted,
 };
@@ -32,8 +33,8 @@ use synod_rig::{
 #[derive(Deserialize)]
 #[serde(tag = "command", rename_all = "kebab-case", deny_unknown_fields)]
 enum Command {
-    /// The first command. It starts nothing, and answers with each member's name, client port, client
-    /// and peer URL, data directory and log file. With TLS, `tls` has the files that a client needs:
+    /// The first command. It starts nothing, and answers with each member's name, client and peer
+    /// port, client and peer URL, data directory and log file. With TLS, `tls` has the files that a client needs:
     /// `cacert`, `cert` and `key`.
     Create(Settings),
     /// Prepares one more member, and describes it as `create` does. The caller announces it to the
@@ -71,6 +72,8 @@ enum Command {
     SlowDisk { member: usize, seconds: f64 },
     /// Heals all links.
     Heal,
+    /// Replaces the conditions of the network between machines.
+    Network { conditions: Conditions },
     /// Runs a program to its end, and answers with its exit `status`, `stdout` and `stderr`. In the
     /// slow profile it runs on the machine of this `member`, or else on a distant client's machine.
     Run { program: PathBuf, arguments: Vec<String>, member: Option<usize> },
@@ -103,6 +106,9 @@ struct Settings {
     /// Whether to use the slow profile. It includes `tls`, and allows cuts without `relayed`.
     #[serde(default)]
     slow: bool,
+    /// Whether each member has a machine as in the slow profile, but on a fast network without TLS.
+    #[serde(default)]
+    machines: bool,
 }
 
 /// A cluster that has been created.
@@ -137,6 +143,9 @@ impl Session {
         }
         if settings.slow {
             builder = builder.slow();
+        }
+        if settings.machines {
+            builder = builder.on_machines();
         }
         let cluster = builder.prepare()?;
         if settings.relayed {
@@ -236,6 +245,7 @@ impl Session {
                 let slow = self.member(member)?.slow_disk(Duration::try_from_secs_f64(seconds)?)?;
                 self.slow_disks.borrow_mut().push(slow);
             }
+            Command::Network { conditions } => self.cluster.set_conditions(conditions)?,
             Command::Heal => self.cuttable()?.heal(),
         }
         Ok(json!({}))
@@ -246,6 +256,7 @@ fn describe_member(member: &Arc<Member>) -> Value {
     json!({
         "name": member.name,
         "port": member.client.port(),
+        "peer_port": member.peer.port(),
         "client_url": member.client_url,
         "peer_url": member.peer_url,
         "data": member.data.to_string_lossy(),

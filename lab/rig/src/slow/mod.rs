@@ -11,11 +11,13 @@
 //! | file | what |
 //! |---|---|
 //! | `addresses` | the addresses of the machines |
+//! | `conditions` | other delays than these, dead machines, and faults of the name server |
 //! | `router` | delays and drops packets |
 //! | `name_server` | answers lookups, slowly |
 //! | `forwarder` | ports on loopback through which the observer reaches a machine |
 
 mod addresses;
+mod conditions;
 mod forwarder;
 mod name_server;
 mod router;
@@ -36,6 +38,7 @@ use tokio::sync::oneshot;
 
 use self::addresses::MACHINES_MAX;
 pub(crate) use self::addresses::OBSERVER;
+pub use self::conditions::{Conditions, NameFault};
 use self::name_server::NameServer;
 use self::router::Router;
 use crate::certificate::{Certificate, Security};
@@ -87,8 +90,8 @@ pub struct Machine {
     pub name: String,
     /// The address on which its servers listen. It is the second address of its name.
     pub address: Ipv4Addr,
-    /// A certificate for its name, from the cluster's CA.
-    pub certificate: Certificate,
+    /// A certificate for its name, if the cluster has a CA.
+    pub certificate: Option<Certificate>,
     host: Host,
     mounts: Mounts,
 }
@@ -102,6 +105,7 @@ impl Machine {
 
 /// The machines of one cluster, and the thread that connects them.
 pub(crate) struct SlowNetwork {
+    conditions: Arc<Mutex<Conditions>>,
     router: Arc<Router>,
     name_server: Arc<NameServer>,
     observer: Arc<Sockets>,
@@ -115,19 +119,22 @@ pub(crate) struct SlowNetwork {
 }
 
 impl SlowNetwork {
-    pub(crate) fn new(directory: PathBuf) -> Result<SlowNetwork> {
+    pub(crate) fn new(directory: PathBuf, conditions: Conditions) -> Result<SlowNetwork> {
         let (host, observer, mounts) = create_observer(&directory)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
         let _context = handle.enter();
-        let router = Router::start();
+        let conditions = Arc::new(Mutex::new(conditions));
+        let router = Router::start(conditions.clone());
         router.connect(&host, OBSERVER, None)?;
-        let name_server = NameServer::start(&observer).context("cannot start the name server")?;
+        let name_server = NameServer::start(&observer, conditions.clone())
+            .context("cannot start the name server")?;
         let (running, stopped) = oneshot::channel();
         let thread = std::thread::Builder::new()
             .name("slow network".to_owned())
             .spawn(move || _ = runtime.block_on(stopped))?;
         Ok(SlowNetwork {
+            conditions,
             router,
             name_server,
             observer: Arc::new(observer),
@@ -145,7 +152,7 @@ impl SlowNetwork {
         &self,
         label: &str,
         member: Option<usize>,
-        security: &Security,
+        security: Option<&Security>,
     ) -> Result<Machine> {
         let mut created = self.machines_created.lock();
         ensure!(
@@ -154,11 +161,13 @@ impl SlowNetwork {
         );
         let name = format!("{label}.{DOMAIN}");
         let address = addresses::of_machine(*created);
-        let certificate = security.certify(&name, &self.directory.join(label))?;
+        let certificate = security
+            .map(|security| security.certify(&name, &self.directory.join(label)))
+            .transpose()?;
         let host = Host::create(label, address)?;
         let _context = self.runtime.enter();
         self.router.connect(&host, address, member)?;
-        self.name_server.add(&name, [addresses::dead_twin(address), address]);
+        self.name_server.add(&name, address);
         *created += 1;
         Ok(Machine { name, address, certificate, host, mounts: self.mounts.clone() })
     }
@@ -167,6 +176,10 @@ impl SlowNetwork {
     pub(crate) fn forward(&self, machine: &Machine, port: u16) -> std::io::Result<SocketAddr> {
         let _context = self.runtime.enter();
         forwarder::start(self.observer.clone(), (machine.address, port).into())
+    }
+
+    pub(crate) fn set_conditions(&self, conditions: Conditions) {
+        *self.conditions.lock() = conditions;
     }
 
     /// Cuts these links, and heals all others.

@@ -15,7 +15,7 @@ use tokio::io::unix::AsyncFd;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use super::ROUND_TRIP;
+use super::Conditions;
 use super::addresses::OBSERVER;
 use crate::host::{FRAME_BYTES_MAX, Frame, Host, Packet};
 use crate::network::Link;
@@ -32,6 +32,10 @@ struct Port {
 }
 
 impl Port {
+    fn is_among(&self, members: &BTreeSet<usize>) -> bool {
+        self.member.is_some_and(|member| members.contains(&member))
+    }
+
     fn send(&self, frame: &[u8]) {
         // A full queue loses the frame, as on a real network.
         _ = self.cable.get_ref().write(frame);
@@ -56,13 +60,14 @@ struct Cuts {
 pub(super) struct Router {
     ports: Mutex<BTreeMap<Ipv4Addr, Arc<Port>>>,
     cuts: Mutex<Cuts>,
-    /// All frames have the same delay, so this queue is in the order of their delivery.
+    conditions: Arc<Mutex<Conditions>>,
+    /// All frames of one moment have the same delay, so this queue is in the order of their delivery.
     delayed: mpsc::Sender<DelayedFrame>,
 }
 
 impl Router {
     /// Starts a router on the current runtime.
-    pub(super) fn start() -> Arc<Router> {
+    pub(super) fn start(conditions: Arc<Mutex<Conditions>>) -> Arc<Router> {
         let (delayed, mut queue) = mpsc::channel::<DelayedFrame>(FRAMES_IN_FLIGHT_MAX);
         tokio::spawn(async move {
             while let Some(frame) = queue.recv().await {
@@ -70,7 +75,7 @@ impl Router {
                 frame.to.send(&frame.bytes);
             }
         });
-        Arc::new(Router { ports: Mutex::default(), cuts: Mutex::default(), delayed })
+        Arc::new(Router { ports: Mutex::default(), cuts: Mutex::default(), conditions, delayed })
     }
 
     /// Routes the frames of one more host, on the current runtime.
@@ -118,6 +123,7 @@ impl Router {
             // ARP has no delay and is never cut, because a real host uses it only to find its
             // router. Without any answer, a connect would fail with "no route to host".
             Some(Frame::Arp(address)) => match self.port(address) {
+                Some(to) if to.is_among(&self.conditions.lock().unplugged) => {}
                 Some(to) => to.send(frame),
                 None => from.send(&Frame::answer_arp(frame)),
             },
@@ -140,7 +146,17 @@ impl Router {
             }
             return;
         }
-        let due = Instant::now() + ROUND_TRIP / 2;
+        let conditions = self.conditions.lock();
+        let is_dead =
+            |port: &Port| port.is_among(&conditions.silent) || port.is_among(&conditions.unplugged);
+        if is_dead(from) || is_dead(&to) {
+            return;
+        }
+        // A timer would add up to a millisecond.
+        if conditions.one_way().is_zero() {
+            return to.send(frame);
+        }
+        let due = Instant::now() + conditions.one_way();
         _ = self.delayed.try_send(DelayedFrame { bytes: frame.to_vec(), to, due });
     }
 }
