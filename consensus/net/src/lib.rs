@@ -45,5 +45,8 @@ pub use transport::PeerTls;
 pub use transport::{
     ByteStream, Channel, DialFuture, FRAME_BYTES_MAX, Identity, Inbound, Introduction,
     MEMBERSHIP_PATH, PageFuture, PeerListener, PeerNumbers, PeerSecurity, PreparedMessage,
-    SuppliedStream, Supplier, Transport,
+    SuppliedStream, Supplier, Transport, page_caller,
 };
+
+/// What a TLS port answers to plain text. Peers of other releases compare it, so it never changes.
+const PLAIN_TEXT_REFUSAL: &str = "this port speaks TLS: use https://";

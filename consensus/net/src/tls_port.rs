@@ -75,7 +75,7 @@ impl TlsPort {
 
 /// Sends a plain text client an error in its own protocol.
 async fn refuse(socket: &mut Socket) -> io::Result<()> {
-    const WHY: &str = "this port speaks TLS: use https://";
+    const WHY: &str = crate::PLAIN_TEXT_REFUSAL;
     let mut received = vec![0; PREFACE.len()];
     let _ = timeout(REFUSAL_MAX / 4, socket.read_exact(&mut received)).await;
     let mut answer = BytesMut::new();

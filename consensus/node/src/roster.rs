@@ -121,6 +121,8 @@ pub(crate) struct Roster {
     latest: Members,
     /// The store's table of members, as of the last status.
     table: Arc<BTreeMap<u64, MemberAttributes>>,
+    /// Whether `table` may be older than `known`, because the node is still replaying the log.
+    is_replaying: bool,
     /// The highest level of a command that has changed the state.
     level_in_use: Level,
     /// The members of every configuration that was in force during this run.
@@ -167,6 +169,7 @@ impl Roster {
             in_force: Members::default(),
             latest: Members::default(),
             table: Arc::default(),
+            is_replaying: false,
             level_in_use: Level::UNANNOUNCED,
             former: BTreeSet::new(),
             known,
@@ -225,7 +228,10 @@ impl Roster {
     pub(crate) fn addresses(&self, id: NodeId) -> &[String] {
         let stored =
             self.attributes(id).map(|stored| &stored.peer_urls).filter(|urls| !urls.is_empty());
-        self.moved.get(&id).or(stored).or(self.known.addresses.get(&id)).map_or(&[], Vec::as_slice)
+        let known = self.known.addresses.get(&id);
+        // A replay passes through the former URLs of the members, such as those from before TLS.
+        let newest = if self.is_replaying { known.or(stored) } else { stored.or(known) };
+        self.moved.get(&id).or(newest).map_or(&[], Vec::as_slice)
     }
 
     /// Whether the member `id` has a tombstone, so that it may stop.
@@ -382,7 +388,7 @@ impl Roster {
             if !has_place || addresses.is_empty() {
                 return Err(Rejection::Unknown(from));
             }
-            self.known.addresses.insert(from, addresses);
+            self.known.addresses.insert(from, most_secure(addresses));
             self.is_host_current = false;
         }
         if let Some(heard) = self.guests.get_mut(&from) {
@@ -470,6 +476,12 @@ impl Roster {
         self.level_in_use = level_in_use;
     }
 
+    /// Takes whether the table may still be older than the addresses that the node started with.
+    pub(crate) fn set_replaying(&mut self, is_replaying: bool) {
+        self.is_dirty |= is_replaying != self.is_replaying;
+        self.is_replaying = is_replaying;
+    }
+
     /// The peers and the barred ones among them, if they have changed since the last call.
     pub(crate) fn update(
         &mut self,
@@ -497,9 +509,10 @@ impl Roster {
         let outside = addresses.keys().filter(|id| **id != self.me && !self.is_member(**id));
         self.guests =
             outside.map(|id| (*id, self.guests.get(id).copied().unwrap_or(now))).collect();
-        // The host opens other connections for other addresses.
+        // The host has connections only to peers with an address, and keeps them if that changes.
         self.links.retain(|id, _| {
-            addresses.get(id) == self.known.addresses.get(id) && !barred.contains(id)
+            addresses.contains_key(id) == self.known.addresses.contains_key(id)
+                && !barred.contains(id)
         });
         for id in barred.difference(&self.barred) {
             tracing::error!(peer = %id, "disconnecting a peer whose release is older than the cluster needs: upgrade it");
@@ -550,6 +563,16 @@ impl Roster {
             }
         }
     }
+}
+
+/// The URLs with TLS, or all URLs if none has it. A peer also greets with the URLs of its flags,
+/// which may be from before its move to TLS.
+fn most_secure(mut urls: Vec<String>) -> Vec<String> {
+    let has_tls = |url: &String| url.starts_with("https://") || url.starts_with("unixs://");
+    if urls.iter().any(has_tls) {
+        urls.retain(has_tls);
+    }
+    urls
 }
 
 #[cfg(test)]
@@ -624,6 +647,26 @@ mod tests {
         let refused =
             (100..200).filter(|id| greet(&mut roster, *id, Level::CURRENT).is_err()).count();
         assert_eq!(refused, 100 - GUESTS_MAX);
+    }
+
+    /// Neither a guest's old flags nor a replay of the log bring back a URL from before TLS.
+    #[test]
+    fn former_urls_are_not_dialled() {
+        let mut roster = roster();
+        let addresses = vec!["https://guest:1".to_owned(), "http://guest:1".to_owned()];
+        let greeting =
+            Greeting { from: NodeId(7), addresses, level: Level::CURRENT, credentials: None };
+        assert_eq!(roster.admit(at(0), greeting, CURRENT), Ok(()));
+        assert_eq!(roster.addresses(NodeId(7)), ["https://guest:1"]);
+
+        let stored =
+            MemberAttributes { peer_urls: vec!["stored".to_owned()], ..Default::default() };
+        roster.set_table(BTreeMap::from([(2, stored)]).into(), Level::UNANNOUNCED);
+        for (is_replaying, dialled) in [(true, "url 2"), (false, "stored")] {
+            roster.set_replaying(is_replaying);
+            let (known, _) = roster.update(at(0), CURRENT).expect("a change");
+            assert_eq!(known.addresses[&NodeId(2)], [dialled]);
+        }
     }
 
     /// A level is usable when all members have announced it; after its use, a downgraded member is

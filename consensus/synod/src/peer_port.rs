@@ -21,7 +21,9 @@ pub(crate) fn security(config: &Config) -> Result<Arc<PeerSecurity>, Error> {
     let Some(transport) = &config.transport else {
         let opened = PeerSecurity::open(&config.tls.clone().unwrap_or_default());
         let failed = |error| Error::Start(ErrorKind::Never.caused_by("cannot use TLS", error));
-        return opened.map(Arc::new).map_err(failed);
+        let security = opened.map_err(failed)?;
+        // A cluster that has run without TLS has stored its addresses with http://.
+        return Ok(Arc::new(if config.tls.is_some() { security.tls_only() } else { security }));
     };
     if config.tls.is_some() || config.listen.is_some() {
         return Err(Error::start(

@@ -45,6 +45,15 @@ pub(crate) fn explain(error: io::Error) -> io::Error {
     }
 }
 
+/// The sentence for an answer that is not TLS.
+const PLAIN_TEXT: &str = "the other side does not speak TLS: is its port plain text (http://)?";
+
+/// Whether a handshake has failed because the other side does not speak TLS.
+#[must_use]
+pub fn is_plain_text(error: &io::Error) -> bool {
+    error.to_string() == PLAIN_TEXT
+}
+
 /// What an error of rustls means.
 pub(crate) fn sentence(error: &Error) -> String {
     let text = match error {
@@ -82,9 +91,7 @@ pub(crate) fn sentence(error: &Error) -> String {
         Error::PeerIncompatible(_) => {
             "the two sides have no TLS version, key exchange or signature algorithm in common"
         }
-        Error::InvalidMessage(_) => {
-            "the other side does not speak TLS: is its port plain text (http://)?"
-        }
+        Error::InvalidMessage(_) => PLAIN_TEXT,
         Error::DecryptError => "a TLS record cannot be decrypted: it was modified in transit",
         _ => "the other side has violated the TLS protocol",
     };

@@ -83,10 +83,14 @@ impl Endpoint {
     }
 
     /// The endpoint at which to ask a member; `None` if it has no valid client URL. A TCP port is
-    /// preferred, because a Unix socket can only be reached on the member's own machine.
-    pub(super) fn of_member(member: &pb::Member) -> Option<Endpoint> {
+    /// preferred, because a Unix socket can only be reached on the member's own machine. A
+    /// command that uses TLS prefers it at other members too, because it sends them its password.
+    pub(super) fn of_member(member: &pb::Member, connection_has_tls: bool) -> Option<Endpoint> {
         let endpoints = member.client_urls.iter().filter_map(|url| Endpoint::parse(url).ok());
-        endpoints.min_by_key(|endpoint| matches!(endpoint.location, Location::Unix(_)))
+        endpoints.min_by_key(|endpoint| {
+            let gives_up_tls = connection_has_tls && endpoint.tls == Some(false);
+            (matches!(endpoint.location, Location::Unix(_)), gives_up_tls)
+        })
     }
 
     /// The host that a certificate must be for. As in etcdctl, a socket's host is its file name
@@ -196,10 +200,19 @@ mod tests {
     fn members_are_asked_over_tcp_first() {
         let chosen = |urls: &[&str]| {
             let client_urls = urls.iter().map(|url| (*url).to_owned()).collect();
-            Endpoint::of_member(&pb::Member { client_urls, ..pb::Member::default() })
+            Endpoint::of_member(&pb::Member { client_urls, ..pb::Member::default() }, false)
         };
         assert_eq!(chosen(&["unix://a", "http://b:1", "http://c:1"]), Some(parse("http://b:1")));
         assert_eq!(chosen(&["unix://a", "unix://b"]), Some(parse("unix://a")));
         assert_eq!(chosen(&[]), None);
+    }
+
+    /// A command with TLS keeps it at a member that also has a plain port.
+    #[test]
+    fn tls_is_kept_at_other_members() {
+        let client_urls = vec!["http://a:1".to_owned(), "https://a:2".to_owned()];
+        let member = pb::Member { client_urls, ..pb::Member::default() };
+        assert_eq!(Endpoint::of_member(&member, true), Some(parse("https://a:2")));
+        assert_eq!(Endpoint::of_member(&member, false), Some(parse("http://a:1")));
     }
 }

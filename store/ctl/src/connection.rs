@@ -102,6 +102,11 @@ impl Connection {
         })
     }
 
+    /// Whether the flags or an endpoint ask for TLS.
+    pub(super) fn has_tls(&self) -> bool {
+        self.side.is_some()
+    }
+
     /// Connects to the first reachable endpoint; all requests carry the given metadata.
     pub(super) async fn connect_with(&self, metadata: Vec<(String, String)>) -> Result<Client> {
         self.connect_to(&self.endpoints, metadata).await

@@ -101,7 +101,7 @@ impl Route {
             let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
             return Err(unknown_member(name, &names));
         };
-        let Some(endpoint) = Endpoint::of_member(member) else {
+        let Some(endpoint) = Endpoint::of_member(member, self.connection.has_tls()) else {
             bail!(
                 "--member={name}: this member has not published a client URL yet; start it first"
             );

@@ -29,7 +29,7 @@ impl EndpointSelection {
         }
         let members = connection.members().await?;
         if !Style::get().is_etcdctl {
-            return Ok(endpoints_of(&members));
+            return Ok(endpoints_of(&members, connection));
         }
         // etcdctl asks at every URL of a member.
         members
@@ -42,10 +42,10 @@ impl EndpointSelection {
 
 /// Returns one endpoint for each member. It warns of a member that has none, because the command
 /// could otherwise report a healthy cluster without having asked that member.
-fn endpoints_of(members: &[pb::Member]) -> Vec<Endpoint> {
+fn endpoints_of(members: &[pb::Member], connection: &Connection) -> Vec<Endpoint> {
     let mut endpoints = Vec::new();
     for member in members {
-        match Endpoint::of_member(member) {
+        match Endpoint::of_member(member, connection.has_tls()) {
             Some(endpoint) => endpoints.push(endpoint),
             None => eprintln!(
                 "warning: member {} is not asked, because it has not published a client URL; \

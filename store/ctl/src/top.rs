@@ -193,8 +193,9 @@ impl Cluster {
             .members
             .iter()
             .filter(|member| !all.iter().any(|at| self.id(at) == Some(member.id)));
+        let endpoint_of = |member| Endpoint::of_member(member, connection.has_tls());
         let others: Vec<Endpoint> =
-            others.filter_map(Endpoint::of_member).filter(|at| !all.contains(at)).collect();
+            others.filter_map(endpoint_of).filter(|at| !all.contains(at)).collect();
         polls.append(&mut poll_all(connection, &others, limit).await);
         all.extend(others);
         self.learn(&polls);
@@ -238,10 +239,9 @@ impl Cluster {
         if let Some(id) = self.ids.get(endpoint) {
             return Some(*id);
         }
-        let member = self
-            .members
-            .iter()
-            .find(|member| Endpoint::of_member(member).as_ref() == Some(endpoint))?;
+        let is_endpoint = |url: &String| Endpoint::parse(url).is_ok_and(|url| url == *endpoint);
+        let member =
+            self.members.iter().find(|member| member.client_urls.iter().any(is_endpoint))?;
         Some(member.id)
     }
 

@@ -2,6 +2,7 @@
 //! certificates that are replaced while clients write.
 
 pub(crate) mod chains;
+mod connections;
 mod matrix;
 mod settings;
 

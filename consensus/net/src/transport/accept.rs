@@ -108,7 +108,7 @@ pub(super) async fn run_call_backs(mut orders: mpsc::Receiver<CallBackOrder>, sh
                 let stream = dialler.offer(&route, ticket, OPENING_MAX).await?;
                 serve(stream, &address, None, &shared).await
             };
-            if let Err(error) = serving.await {
+            if let Err(error) | Ok(Err(error)) = dialler.while_listed(&route, serving).await {
                 tracing::warn!(%address, %error, "a call back to a peer has ended");
             }
         });
@@ -168,7 +168,8 @@ async fn accept_tls(
         let peers = shared.peers.read();
         peers
             .values()
-            .flat_map(|peer| peer.messages.addresses.iter().map(|known| known.host.clone()))
+            .flat_map(|peer| peer.urls.borrow().clone())
+            .map(|url| url.host)
             .chain(shared.inbound.expected_hosts())
             .collect()
     };
@@ -211,7 +212,7 @@ async fn serve(
             }
             Ok(())
         }
-        Opening::Http => pages::answer(stream, buffer, shared.inbound.as_ref()).await,
+        Opening::Http => pages::answer(stream, buffer, address, shared.inbound.as_ref()).await,
         Opening::Nothing => Ok(()),
     }
 }

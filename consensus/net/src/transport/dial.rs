@@ -9,15 +9,19 @@ use bytes::{Bytes, BytesMut};
 use synod_core::{Level, NodeId, Wire};
 use synod_node::Rejection;
 use tokio::io::AsyncReadExt;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::either::Either;
 
+use super::call_back::CallBacks;
 use super::frame::{self, HELLO_BYTES_MAX, Kind};
 use super::hello::{self, ADDRESSES_MAX, Hello, Offer, PREAMBLE, READS_NOTICES, WIRE_VERSION};
 use super::stream::{self, PeerStream};
 use super::{Channel, Identity, Inbound, PeerSecurity};
-use crate::Address;
 use crate::connect::{self, PlainStream, StepLimit};
+use crate::{Address, PLAIN_TEXT_REFUSAL};
+
+/// How long to wait for the end of an HTTP answer to the handshake, which shows who has sent it.
+const HTTP_ANSWER_WAIT: Duration = Duration::from_millis(200);
 
 /// One way to reach a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,6 +85,17 @@ impl DialError {
             || matches!(error.kind(), ConnectionReset | InvalidData | UnexpectedEof)
     }
 
+    /// Whether the peer refuses this member, or one of the two refuses the other's certificate.
+    pub(super) fn is_refusal(&self) -> bool {
+        let DialError::Io(error) = self else { return true };
+        // A peer whose URL has changed to https:// has no TLS until its restart.
+        #[cfg(feature = "any-tls")]
+        if synod_tls::is_plain_text(error) {
+            return false;
+        }
+        error.kind() == io::ErrorKind::InvalidData
+    }
+
     /// Whether the error suggests that the peer is down or restarting: its host or port cannot be
     /// reached, or the connection was closed during the handshake.
     pub(super) fn is_closed_port(&self) -> bool {
@@ -104,10 +119,17 @@ impl PeerSecurity {
         self.supplier.is_some()
     }
 
+    /// Dials with TLS, whatever the scheme of an address.
+    #[must_use]
+    pub fn tls_only(mut self) -> PeerSecurity {
+        self.is_tls_only = true;
+        self
+    }
+
     /// Whether a connection to this address begins with a TLS handshake of this process.
     #[must_use]
     pub fn has_tls_with(&self, address: &Address) -> bool {
-        address.scheme.is_tls() && self.supplier.is_none()
+        (address.scheme.is_tls() || self.is_tls_only) && self.supplier.is_none()
     }
 
     /// Connects to a member. `limit` applies to each step.
@@ -179,8 +201,9 @@ pub(super) struct Dialler {
     pub(super) identity: Identity,
     pub(super) inbound: Arc<dyn Inbound>,
     pub(super) to: NodeId,
-    /// The peer's URLs in this member's configuration.
-    pub(super) urls: Vec<Address>,
+    /// The peer's URLs in the member list.
+    pub(super) listed: watch::Receiver<Vec<Address>>,
+    pub(super) call_backs: Arc<CallBacks>,
     /// The queue of the task that calls peers back.
     pub(super) call_back_orders: mpsc::Sender<CallBackOrder>,
 }
@@ -194,10 +217,12 @@ impl Dialler {
         limit: &mut StepLimit,
     ) -> Result<Connection, DialError> {
         let began = Instant::now();
-        let outcome = match self.identity.security.connect(route, limit.get()).await {
-            Ok(opened) => self.introduce(opened, purpose, limit.get()).await,
-            Err(error) => Err(error.into()),
+        let step = limit.get();
+        let attempt = async {
+            let opened = self.identity.security.connect(route, step).await?;
+            self.introduce(opened, purpose, step).await
         };
+        let outcome = self.while_listed(route, attempt).await?;
         match &outcome {
             Ok(_) => limit.on_success(began.elapsed()),
             Err(error) if error.kind() == Some(io::ErrorKind::TimedOut) => limit.on_timeout(),
@@ -258,7 +283,7 @@ impl Dialler {
                 .iter()
                 .take(ADDRESSES_MAX as usize - 4)
                 .map(|address| Bytes::from(address.to_string()))
-                .chain([hello::announcement(), hello::dialled(&self.urls)])
+                .chain([hello::announcement(), hello::dialled(&self.urls())])
                 .chain(credentials.map(hello::invert_token).map(hello::presented))
                 .chain(notices)
                 .collect(),
@@ -269,10 +294,8 @@ impl Dialler {
     async fn read_welcome(&self, stream: &mut PeerStream) -> Result<Level, DialError> {
         let mut answer = BytesMut::new();
         loop {
-            // A TLS port answers plain text with an HTTP error.
             if answer.starts_with(b"HTTP/") {
-                let advice = "the peer's port speaks TLS: its address must begin with https://";
-                return Err(io::Error::other(advice).into());
+                return Err(explain_http_answer(stream, answer).await.into());
             }
             match frame::decode(&mut answer, HELLO_BYTES_MAX).map_err(io::Error::other)? {
                 Some((Kind::Welcome, text)) => return Ok(hello::announced(&text)),
@@ -297,6 +320,26 @@ impl Dialler {
             }
         }
     }
+}
+
+/// The error for a port that has answered the handshake with HTTP. `answer` has its first bytes.
+async fn explain_http_answer(stream: &mut PeerStream, mut answer: BytesMut) -> io::Error {
+    let read_rest = async {
+        while answer.len() < HELLO_BYTES_MAX {
+            let Ok(1..) = stream.read_buf(&mut answer).await else { return };
+        }
+    };
+    // A proxy may keep the connection open.
+    _ = tokio::time::timeout(HTTP_ANSWER_WAIT, read_rest).await;
+    if String::from_utf8_lossy(&answer).contains(PLAIN_TEXT_REFUSAL) {
+        return io::Error::other(
+            "the peer's port speaks TLS: its address must begin with https://",
+        );
+    }
+    io::Error::other(
+        "an HTTP server or proxy answers at the peer's URL. Members do not speak HTTP with each \
+         other, so a proxy must forward TCP",
+    )
 }
 
 /// Sends the preamble and the first frame of a connection.

@@ -14,7 +14,6 @@ use super::frame::{self, Kind};
 use super::numbers::PeerNumbers;
 use super::stream::PeerWriter;
 use super::{Channel, Inbound};
-use crate::Address;
 
 /// Bytes of queued messages to a peer; further ones are dropped, and the protocol sends again what
 /// matters.
@@ -27,20 +26,15 @@ const BEAT_BYTES_MAX: usize = 4 << 10;
 /// last one is applied; a larger write would delay the member's own log.
 const DISPATCHED_BYTES_MAX: usize = 1 << 20;
 
-/// A connection to one peer for one purpose: its addresses and queue.
+/// A connection to one peer for one purpose, and its queue.
 pub(super) struct Link {
-    pub(super) addresses: Vec<Address>,
     to: NodeId,
     pub(super) channel: Channel,
     queue: Mutex<Queue>,
     /// Notified when a message was queued.
     pub(super) ready: Notify,
-    /// Notified when the peer has connected to us, so that a pause between attempts ends early.
+    /// Ends a pause between attempts, because the peer has connected to us or has other URLs.
     pub(super) peer_is_up: Notify,
-    /// Addresses that are tried after the known ones: those from the peer's own handshake, or its
-    /// previous ones after a change. A peer may move before or after this member learns its new
-    /// address.
-    fallbacks: Mutex<Vec<Address>>,
     pub(super) numbers: Arc<PeerNumbers>,
 }
 
@@ -88,36 +82,15 @@ impl Queue {
 }
 
 impl Link {
-    pub(super) fn new(
-        to: NodeId,
-        channel: Channel,
-        addresses: Vec<Address>,
-        numbers: Arc<PeerNumbers>,
-    ) -> Link {
+    pub(super) fn new(to: NodeId, channel: Channel, numbers: Arc<PeerNumbers>) -> Link {
         Link {
-            addresses,
             to,
             channel,
             queue: Mutex::default(),
             ready: Notify::new(),
             peer_is_up: Notify::new(),
-            fallbacks: Mutex::default(),
             numbers,
         }
-    }
-
-    /// Sets the addresses to try after the known ones, and ends the pause between connection
-    /// attempts.
-    pub(super) fn set_fallback_addresses(&self, fallbacks: Vec<Address>) {
-        *self.fallbacks.lock() = fallbacks;
-        self.peer_is_up.notify_one();
-    }
-
-    /// The known addresses of the peer, then the fallbacks.
-    pub(super) fn all_addresses(&self) -> Vec<Address> {
-        let fallbacks = self.fallbacks.lock();
-        let further = fallbacks.iter().filter(|address| !self.addresses.contains(address));
-        self.addresses.iter().chain(further).cloned().collect()
     }
 
     /// Queues a message, or drops it if the queue is full. While disconnected, the link for

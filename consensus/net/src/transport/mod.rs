@@ -16,7 +16,8 @@
 //!
 //! To follow a message, read `frame`, `link`, `pump` and `receive`. To follow a new connection,
 //! read `hello`, `dial`, `accept`, `redial` and `probes`. `notices` finds a connection that has
-//! fallen silent, and `call_back` reaches a peer that cannot be dialled.
+//! fallen silent, `call_back` reaches a peer that cannot be dialled, and `listed` follows a change
+//! of its URLs.
 //!
 //! With plain text, the network between members must be trusted; `secure` has TLS. An application
 //! may also bring its own connections: see `supplied`.
@@ -29,6 +30,7 @@ mod frame;
 mod hello;
 mod introductions;
 mod link;
+mod listed;
 #[cfg(not(feature = "any-tls"))]
 mod no_tls;
 mod notices;
@@ -66,7 +68,7 @@ use link::{Link, Urgency};
 #[cfg(not(feature = "any-tls"))]
 pub use no_tls::{PeerSecurity, PeerTls};
 pub use numbers::PeerNumbers;
-pub use pages::MEMBERSHIP_PATH;
+pub use pages::{MEMBERSHIP_PATH, page_caller};
 use probes::Routes;
 use redial::Redialler;
 #[cfg(feature = "any-tls")]
@@ -180,6 +182,8 @@ impl PreparedMessage {
 
 /// The outgoing links to one peer, one for each [`Channel`], and their tasks.
 struct Peer {
+    /// The peer's URLs in the member list.
+    urls: watch::Sender<Vec<Address>>,
     messages: Arc<Link>,
     bulk: Arc<Link>,
     beats: Beats,
@@ -196,6 +200,14 @@ struct Peer {
 impl Peer {
     fn links(&self) -> [&Arc<Link>; 3] {
         [&self.messages, &self.bulk, &self.beats.link]
+    }
+
+    /// Ends the pauses of the links and the probes.
+    fn retry_now(&self) {
+        for link in self.links() {
+            link.peer_is_up.notify_one();
+        }
+        self.routes.on_peer_reached();
     }
 }
 
@@ -271,58 +283,43 @@ impl Transport {
     }
 
     /// Sets the peers, each of which must have at least one address. Links to other members are
-    /// closed, and a peer that is new or has other addresses gets new links.
+    /// closed.
     pub fn set_peers(&self, wanted: &BTreeMap<NodeId, Vec<Address>>) {
         let me = self.shared.identity.me;
         let mut peers = self.shared.peers.write();
-        // A member that is about to move is still at its old addresses.
-        let mut old_addresses = BTreeMap::new();
-        peers.retain(|id, peer| {
-            let stays =
-                wanted.get(id).is_some_and(|addresses| *addresses == peer.messages.addresses);
-            if !stays {
-                old_addresses.insert(*id, peer.messages.all_addresses());
+        peers.retain(|id, _| wanted.contains_key(id));
+        for (&id, addresses) in wanted.iter().filter(|(id, _)| **id != me) {
+            let peer = peers.entry(id).or_insert_with(|| self.start_peer(id, addresses));
+            let has_moved = *peer.urls.borrow() != *addresses;
+            if has_moved {
+                peer.urls.send_replace(addresses.clone());
+                peer.retry_now();
             }
-            stays
-        });
-        for (&id, addresses) in wanted {
-            if id == me || peers.contains_key(&id) {
-                continue;
-            }
-            let peer = self.start_peer(id, addresses, old_addresses.remove(&id));
-            peers.insert(id, peer);
         }
     }
 
-    /// Creates the links to a peer, and starts their tasks. `old_addresses` are tried after
-    /// `addresses`.
-    fn start_peer(
-        &self,
-        id: NodeId,
-        addresses: &[Address],
-        old_addresses: Option<Vec<Address>>,
-    ) -> Peer {
+    /// Creates the links to a peer, and starts their tasks.
+    fn start_peer(&self, id: NodeId, addresses: &[Address]) -> Peer {
+        let urls = watch::Sender::new(addresses.to_vec());
+        let call_backs = Arc::new(CallBacks::default());
         let numbers = Arc::new(PeerNumbers::default());
-        let link = |channel| Arc::new(Link::new(id, channel, addresses.to_vec(), numbers.clone()));
+        let link = |channel| Arc::new(Link::new(id, channel, numbers.clone()));
         let links = [Channel::Messages, Channel::Bulk, Channel::Beats].map(link);
         let routes = Arc::new(Routes::new(self.heartbeat, numbers.clone()));
         let dialler = Dialler {
             identity: self.shared.identity.clone(),
             inbound: self.shared.inbound.clone(),
             to: id,
-            urls: addresses.to_vec(),
+            listed: urls.subscribe(),
+            call_backs: call_backs.clone(),
             call_back_orders: self.call_back_orders.clone(),
         };
-        let call_backs = Arc::new(CallBacks::default());
         let mut tasks = JoinSet::new();
         // An application that supplies the connections chooses their routes, too.
         if self.shared.identity.security.supplier.is_none() {
-            tasks.spawn(probes::run(routes.clone(), addresses.to_vec(), dialler.clone()));
+            tasks.spawn(probes::run(routes.clone(), dialler.clone()));
         }
         for link in &links {
-            if let Some(old_addresses) = &old_addresses {
-                link.set_fallback_addresses(old_addresses.clone());
-            }
             let side_attempts =
                 SideAttempts::new(dialler.clone(), link.channel, call_backs.clone());
             let redialler = Redialler::new(
@@ -336,6 +333,7 @@ impl Transport {
         }
         let [messages, bulk, beats] = links;
         Peer {
+            urls,
             messages,
             bulk,
             beats: Beats::new(beats),

@@ -42,6 +42,8 @@ impl PeerTls {
 pub struct PeerSecurity {
     /// The application's connections, which replace sockets and TLS.
     pub(super) supplier: Option<Arc<Supplier>>,
+    /// See [`PeerSecurity::tls_only`].
+    pub(super) is_tls_only: bool,
 }
 
 impl PeerSecurity {
@@ -53,7 +55,7 @@ impl PeerSecurity {
     /// For connections that the application opens, accepts and secures.
     #[must_use]
     pub fn supplied(supplier: Arc<Supplier>) -> PeerSecurity {
-        PeerSecurity { supplier: Some(supplier) }
+        PeerSecurity { supplier: Some(supplier), is_tls_only: false }
     }
 
     /// For dialling and accepting.
@@ -76,6 +78,6 @@ impl PeerSecurity {
         address: &Address,
         _limit: Duration,
     ) -> io::Result<SocketStream> {
-        if address.scheme.is_tls() { Err(unsupported()) } else { Ok(plain) }
+        if self.has_tls_with(address) { Err(unsupported()) } else { Ok(plain) }
     }
 }

@@ -14,10 +14,23 @@ const HEAD_BYTES_MAX: usize = 32 << 10;
 /// The path on the peer port that changes the members, and so takes `POST` instead of `GET`.
 pub const MEMBERSHIP_PATH: &str = "/synod/membership";
 
+tokio::task_local! {
+    /// The remote address of the request that this task answers.
+    static CALLER: String;
+}
+
+/// The remote address of an HTTP request on the peer port, for the log. It is `None` outside the
+/// future of that request's page.
+#[must_use]
+pub fn page_caller() -> Option<String> {
+    CALLER.try_with(String::clone).ok()
+}
+
 /// Answers one request and closes the connection. `head` has the bytes that were read already.
 pub(super) async fn answer(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     mut head: BytesMut,
+    remote: &str,
     inbound: &dyn Inbound,
 ) -> io::Result<()> {
     let reading = async {
@@ -38,9 +51,14 @@ pub(super) async fn answer(
     let method = words.next().unwrap_or_default();
     let target = words.next().unwrap_or_default();
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    // A browser names the page on whose behalf it sends a POST. Members send no such header.
+    let is_from_browser = head.windows(9).any(|nine| nine.eq_ignore_ascii_case(b"\r\norigin:"));
     let (status, body) = match (is_complete, method, inbound.page(path, query)) {
         (false, _, _) => ("431 Request Header Fields Too Large", String::new()),
-        (_, "POST", Some(page)) if path == MEMBERSHIP_PATH => ("200 OK", page.await),
+        (_, "POST", _) if is_from_browser => ("403 Forbidden", "Forbidden\n".to_owned()),
+        (_, "POST", Some(page)) if path == MEMBERSHIP_PATH => {
+            ("200 OK", CALLER.scope(remote.to_owned(), page).await)
+        }
         (_, "GET" | "HEAD", Some(page)) if path != MEMBERSHIP_PATH => ("200 OK", page.await),
         (_, "GET" | "HEAD", None) => ("404 Not Found", "404 page not found\n".to_owned()),
         _ => ("405 Method Not Allowed", "Method Not Allowed\n".to_owned()),

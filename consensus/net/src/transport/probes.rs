@@ -148,12 +148,12 @@ impl Routes {
     }
 }
 
-/// Keeps one probe running for each route to the peer with these URLs, until the task is dropped.
-pub(super) async fn run(routes: Arc<Routes>, addresses: Vec<Address>, dialler: Dialler) {
-    let has_names = addresses.iter().any(is_name);
+/// Keeps one probe running for each route to the peer, until the task is dropped.
+pub(super) async fn run(routes: Arc<Routes>, mut dialler: Dialler) {
     let mut tasks = JoinSet::new();
     let mut probes: Vec<(Route, AbortHandle)> = Vec::new();
     loop {
+        let addresses = dialler.listed.borrow_and_update().clone();
         let known: Vec<Route> = routes.table.borrow().routes().cloned().collect();
         let wanted = routes_to_probe(&addresses, &known).await;
         routes.update(|table| table.set_routes(&wanted));
@@ -167,15 +167,19 @@ pub(super) async fn run(routes: Arc<Routes>, addresses: Vec<Address>, dialler: D
                 probes.push((route, task));
             }
         }
-        if !has_names {
-            // The routes cannot change. Wait forever, because returning would drop the probes.
-            std::future::pending::<()>().await;
-        }
-        // A peer that connects again and again must not cause a lookup each time.
-        sleep(BACKOFF_MAX).await;
+        let next_lookup = async {
+            // A peer that connects again and again must not cause a lookup each time.
+            sleep(BACKOFF_MAX).await;
+            tokio::select! {
+                () = routes.resolve.notified() => {}
+                () = sleep(RESOLVE_EVERY), if !probes.is_empty() => {}
+            }
+        };
         tokio::select! {
-            () = routes.resolve.notified() => {}
-            () = sleep(RESOLVE_EVERY), if !probes.is_empty() => {}
+            Ok(()) = dialler.listed.changed() => {}
+            () = next_lookup, if addresses.iter().any(is_name) => {}
+            // The peer was removed.
+            else => return,
         }
     }
 }

@@ -8,7 +8,7 @@ use super::*;
 use crate::PeerTls;
 
 /// Repeats a message until it arrives, as a protocol would.
-async fn deliver(from: &Transport, to: u64, ear: &Ear, channel: Channel, text: &str) {
+pub(super) async fn deliver(from: &Transport, to: u64, ear: &Ear, channel: Channel, text: &str) {
     let message = format!("{text} as {channel:?}");
     while !ear.heard.lock().iter().any(|(_, heard)| *heard == message) {
         from.send(NodeId(to), channel, |out| out.extend_from_slice(message.as_bytes()));

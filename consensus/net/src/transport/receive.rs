@@ -16,7 +16,6 @@ use super::frame::{self, FRAME_BYTES_MAX, Kind};
 use super::hello::{Channel, Hello};
 use super::stream::{PeerStream, send};
 use super::{PING_EVERY, PeerNumbers, SILENCE_MAX, STALL_MAX, Shared};
-use crate::Address;
 
 /// Bytes reserved for a read.
 const READ_BYTES: usize = 128 << 10;
@@ -73,16 +72,9 @@ pub(super) async fn run(
 fn register(hello: &Hello, shared: &Shared) -> Option<Sender> {
     let peers = shared.peers.read();
     let peer = peers.get(&hello.from.member)?;
-    // The peer is up, and has sent its current URLs. The outgoing links retry at once, and try
-    // those URLs too.
+    // The peer is up, so the outgoing links retry at once.
     if hello.channel == Channel::Messages {
-        let urls = hello.addresses.iter().filter_map(|url| std::str::from_utf8(url).ok());
-        let advertised: Vec<Address> =
-            urls.filter_map(|url| Address::parse("peer", url).ok()).collect();
-        for link in peer.links() {
-            link.set_fallback_addresses(advertised.clone());
-        }
-        peer.routes.on_peer_reached();
+        peer.retry_now();
     }
     let process = hello.greeting().credentials.map(|credentials| credentials.process);
     // Only one process may speak for a member: a change closes the connections of the previous one.

@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 use super::call_back::Opener;
 use super::dial::{CallBackOrder, Connection, DialError, Dialler, Purpose, Route};
 use super::link::Link;
+use super::listed::DIAL_AGAIN_EVERY;
 use super::notices::{self, Notices};
 use super::probes::Routes;
 use super::pump::{LinkEnd, pump};
@@ -27,8 +28,6 @@ use crate::connect::StepLimit;
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 /// An attempt that has no outcome after this time is reported as slow.
 const SLOW_DIAL: Duration = Duration::from_secs(1);
-/// The pause between two attempts to dial a peer that has called back.
-const DIAL_AGAIN_EVERY: Duration = Duration::from_secs(5);
 
 /// How the use of a route has ended.
 enum RouteEnd {
@@ -98,6 +97,9 @@ impl Redialler {
             self.link.wanted().await;
             let mut route = self.routes.working(&[]).unwrap_or_else(|| self.next_url());
             loop {
+                if !self.dialler.is_listed(&route) {
+                    route = self.next_url();
+                }
                 match self.use_route(&route).await {
                     RouteEnd::Idle => break,
                     RouteEnd::ContinueOn(next) => route = next,
@@ -119,7 +121,7 @@ impl Redialler {
 
     /// The route to try when no probe knows a working one: each of the peer's URLs in turn.
     fn next_url(&self) -> Route {
-        let all = self.link.all_addresses();
+        let all = self.dialler.urls();
         Route::to_host(&all[self.pauses % all.len()])
     }
 
@@ -152,7 +154,7 @@ impl Redialler {
                 // The node must learn the reason of a refusal before it stops waiting for the peer.
                 self.on_dial_error(&error);
                 self.report_failure(route, &error);
-                let urls = self.link.all_addresses().len();
+                let urls = self.dialler.urls().len();
                 self.side_attempts.on_failure(
                     route,
                     &error,
@@ -212,6 +214,10 @@ impl Redialler {
             round_trip: Mutex::default(),
             call_back: &call_back,
         };
+        let dialable_again = async {
+            tokio::time::sleep(DIAL_AGAIN_EVERY).await;
+            self.dialler.dialable_route(self.step_limit).await
+        };
         let end = tokio::select! {
             biased;
             end = pump(&notices, stream) => match end {
@@ -225,8 +231,11 @@ impl Redialler {
                 LinkEnd::Lost(error) => RouteEnd::Failed(error.to_string()),
             },
             never = self.side_attempts.hail_when(&notices.overdue, route, self.step_limit), if is_for_messages => match never {},
-            next = dialable_route(&self.dialler, link, self.step_limit), if is_called_back => {
+            next = dialable_again, if is_called_back => {
                 self.side_attempts.on_dialable();
+                RouteEnd::ContinueOn(next)
+            }
+            next = self.dialler.replaces_former_url(route, self.step_limit), if opener == Opener::ThisMember => {
                 RouteEnd::ContinueOn(next)
             }
             next = self.routes.overtakes_connection(route, remote, link.channel), if opener == Opener::ThisMember => {
@@ -253,7 +262,7 @@ impl Redialler {
         } else {
             self.dead_urls.remove(&route.address);
         }
-        let are_all_dead = self.dialler.urls.iter().all(|url| self.dead_urls.contains(url));
+        let are_all_dead = self.dialler.urls().iter().all(|url| self.dead_urls.contains(url));
         let progress = match error {
             DialError::Refused { .. } => DialProgress::Absent,
             DialError::Io(_) if !are_all_dead => DialProgress::Slow,
@@ -323,18 +332,5 @@ impl Redialler {
 fn report(last: &mut Option<DialProgress>, progress: DialProgress, link: &Link, dialler: &Dialler) {
     if link.channel == Channel::Messages && last.replace(progress) != Some(progress) {
         dialler.inbound.dial_progress(dialler.to, progress);
-    }
-}
-
-/// Waits until a peer that has called back can be dialled again, at the returned route.
-async fn dialable_route(dialler: &Dialler, link: &Link, mut limit: StepLimit) -> Route {
-    loop {
-        tokio::time::sleep(DIAL_AGAIN_EVERY).await;
-        for address in link.all_addresses() {
-            let route = Route::to_host(&address);
-            if dialler.dial(&route, Purpose::Probe, &mut limit).await.is_ok() {
-                return route;
-            }
-        }
     }
 }

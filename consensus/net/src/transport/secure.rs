@@ -27,6 +27,8 @@ pub struct PeerSecurity {
     settings: PeerTls,
     /// The application's connections, which replace sockets and TLS.
     pub(super) supplier: Option<Arc<Supplier>>,
+    /// See [`PeerSecurity::tls_only`].
+    pub(super) is_tls_only: bool,
     /// For accepted connections.
     port: Option<TlsPort>,
     /// For dialled connections; opened at the first `https` address.
@@ -89,7 +91,7 @@ impl PeerSecurity {
         limit: Duration,
     ) -> io::Result<SocketStream> {
         let socket = match plain {
-            plain if !address.scheme.is_tls() => return Ok(Either::Left(plain)),
+            plain if !self.has_tls_with(address) => return Ok(Either::Left(plain)),
             Either::Left(tcp) => Socket::from(tcp),
             Either::Right(unix) => Socket::from(unix),
         };

@@ -11,7 +11,6 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -105,8 +104,7 @@ impl SideAttempts {
         }
         // A peer that refuses this member, or whose certificate is refused, was reached. A call
         // back must not get around that.
-        let was_reached = matches!(error.kind(), None | Some(io::ErrorKind::InvalidData));
-        if !was_reached && self.call_backs.are_possible() {
+        if !error.is_refusal() && self.call_backs.are_possible() {
             self.one_way_failures += 1;
         } else {
             self.one_way_failures = 0;
@@ -127,7 +125,8 @@ impl SideAttempts {
         let has_sockets = self.dialler.identity.security.supplier.is_none();
         if took > CLOSED_PORT_BACKOFF_MAX && has_sockets && self.knocking.is_empty() {
             let knocking = knock(self.dialler.clone(), route.clone(), limit.get());
-            self.knocking.spawn(async move { Some(knocking.await) });
+            let (dialler, route) = (self.dialler.clone(), route.clone());
+            self.knocking.spawn(async move { dialler.while_listed(&route, knocking).await.ok() });
         }
     }
 

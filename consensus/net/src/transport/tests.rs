@@ -13,6 +13,8 @@ use crate::Scheme;
 
 #[path = "liveness_tests.rs"]
 mod liveness;
+#[path = "move_tests.rs"]
+mod moves;
 #[path = "pinned_tests.rs"]
 mod pinned;
 #[path = "reach_tests.rs"]
@@ -125,27 +127,6 @@ async fn two() -> Two {
     other.0.set_peers(&peers);
     until(|| one.0.connected() == 1 && other.0.connected() == 1).await;
     Two { one, other, peers }
-}
-
-/// A peer that moves is reached at its old addresses until then, and afterwards at those that it
-/// gives itself.
-#[test]
-fn a_peer_that_moves_is_found() {
-    test(async {
-        let Two { one: (ta, _a), other: (tb, _b), mut peers } = two().await;
-        let nowhere = listener().await.1;
-        peers.insert(NodeId(2), vec![nowhere]);
-        ta.set_peers(&peers);
-        until(|| ta.connected() == 1).await;
-        drop(tb);
-        until(|| ta.connected() == 0).await;
-        let (lb, b) = listener().await;
-        let (tb, ear) = start(2, 7, lb, &b);
-        tb.set_peers(&peers);
-        until(|| ta.connected() == 1).await;
-        ta.send(NodeId(2), Channel::Bulk, |out| out.extend_from_slice(b"moved"));
-        until(|| ear.heard.lock().len() == 1).await;
-    });
 }
 
 /// Messages arrive once, complete and in order, for both purposes and in both directions; a

@@ -72,6 +72,9 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         self.replica.machine_mut().with_state(|state| {
             self.roster.set_table(state.shared_member_table(), state.level_in_use());
         });
+        // A member can lead before it has applied its log.
+        let is_current = self.context().has_caught_up && self.replica.opening() != Opening::Closed;
+        self.roster.set_replaying(!is_current);
         self.update_peers(now);
         if self.protocol.changes_members {
             self.write_tombstones(now);

@@ -147,27 +147,42 @@ async fn a_new_member_gets_the_state_and_the_sessions() {
     assert_eq!(new.read(|list| list.0.clone()).await.unwrap(), [1, 2]);
 }
 
+/// Writes a certificate, its key and its CA, and returns their paths.
+fn certificates(site: &Site, name: &str) -> [std::path::PathBuf; 3] {
+    let mut ca = rcgen::CertificateParams::default();
+    ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    ca.distinguished_name.push(rcgen::DnType::CommonName, name);
+    let ca = rcgen::CertifiedIssuer::self_signed(ca, rcgen::KeyPair::generate().unwrap()).unwrap();
+    let key = rcgen::KeyPair::generate().unwrap();
+    let leaf = rcgen::CertificateParams::new(["127.0.0.1".to_owned()])
+        .unwrap()
+        .signed_by(&key, &ca)
+        .unwrap();
+    [("pem", leaf.pem()), ("key", key.serialize_pem()), ("ca", ca.pem())].map(|(kind, text)| {
+        let path = site.1.path().join(format!("{name}.{kind}"));
+        std::fs::write(&path, text).unwrap();
+        path
+    })
+}
+
+/// Nodes that have stored their addresses without TLS use it as soon as it is configured.
+#[tokio::test]
+async fn stored_addresses_do_not_turn_tls_off() {
+    let site = Site::with_founders(2);
+    let nodes = site.start::<Raft>(|config| config).await;
+    assert_eq!(nodes[0].propose(Command::Push(1)).await, Ok(1));
+    for node in &nodes {
+        node.shutdown().await.unwrap();
+    }
+    let [certificate, key, ca] = certificates(&site, "ours");
+    let nodes = site.start::<Raft>(|config| config.tls(&certificate, &key, &ca)).await;
+    assert_eq!(nodes[0].propose(Command::Push(2)).await, Ok(2));
+}
+
 #[tokio::test]
 async fn tls_keeps_out_a_node_of_another_ca() {
     let site = Site::with_founders(3);
-    let tls = |name: &str| {
-        let mut ca = rcgen::CertificateParams::default();
-        ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        ca.distinguished_name.push(rcgen::DnType::CommonName, name);
-        let ca =
-            rcgen::CertifiedIssuer::self_signed(ca, rcgen::KeyPair::generate().unwrap()).unwrap();
-        let key = rcgen::KeyPair::generate().unwrap();
-        let leaf = rcgen::CertificateParams::new(["127.0.0.1".to_owned()])
-            .unwrap()
-            .signed_by(&key, &ca)
-            .unwrap();
-        [("pem", leaf.pem()), ("key", key.serialize_pem()), ("ca", ca.pem())].map(|(kind, text)| {
-            let path = site.1.path().join(format!("{name}.{kind}"));
-            std::fs::write(&path, text).unwrap();
-            path
-        })
-    };
-    let (ours, theirs) = (tls("ours"), tls("theirs"));
+    let (ours, theirs) = (certificates(&site, "ours"), certificates(&site, "theirs"));
     let start = async |id, [certificate, key, ca]: [_; 3], timeout| {
         let config =
             site.config(id).tls(certificate, key, ca).request_timeout(Duration::from_secs(timeout));

@@ -102,7 +102,11 @@ impl ListedPeer {
         if members.iter().any(|member| self.is_at(member)) {
             return false;
         }
-        for address in &self.urls {
+        // After a move to TLS, the flag often keeps its http:// URLs. Anybody may answer there.
+        let mut cluster_urls = members.iter().flat_map(|member| &member.peer_urls);
+        let allows_plain_text =
+            cluster_urls.any(|url| url.parse().is_ok_and(|url: Address| !url.scheme.is_tls()));
+        for address in self.urls.iter().filter(|url| url.scheme.is_tls() || allows_plain_text) {
             if let Ok(Occupant::Member(page)) = remote::ask(address, security).await.answer() {
                 // Under another name, the address of a former member has been given to an unrelated
                 // cluster.
