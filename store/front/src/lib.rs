@@ -33,6 +33,7 @@
 //! | [`body`] | response bodies, which also run the handlers of streams |
 //! | [`service`] | the handler of each RPC |
 //! | [`auth`] | password hashes and JSON Web Tokens |
+//! | [`audit`] | the log's lines for changes of access |
 //! | `convert` | conversion between etcd's messages and the store's operations |
 //! | [`backend`] | the interface to the replica |
 //! | [`call`] | the parts of a call, over any transport |
@@ -44,6 +45,7 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may block"))]
 
+pub mod audit;
 pub mod auth;
 pub mod backend;
 pub mod background;

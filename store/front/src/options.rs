@@ -13,6 +13,8 @@ pub struct Options {
     pub request_bytes_max: usize,
     /// The most operations in a transaction (`--max-txn-ops`).
     pub txn_ops_max: usize,
+    /// The memory limit of the process, in bytes; `usize::MAX` if it has none.
+    pub memory_bytes: usize,
     /// The election timeout, which determines the shortest lease.
     pub election_timeout: Duration,
     /// Whether to refuse membership changes that leave too few running members
@@ -39,6 +41,13 @@ pub struct Options {
 pub const ETCD_VERSION: &str = "3.7.4";
 
 impl Options {
+    /// The bytes that the memory limit allows for a response that is built as a whole. Its pairs are
+    /// held several times: as they were read, as protobuf, and as JSON.
+    pub(crate) fn response_bytes_max(&self) -> usize {
+        // The event of the largest write must fit, with its previous value.
+        (self.memory_bytes / 16).max(4 * self.request_bytes_max).max(4 << 20)
+    }
+
     /// Returns `version` without its patch number, for example `3.7`.
     pub(crate) fn minor_version(&self) -> &'static str {
         self.version.rsplit_once('.').map_or(self.version, |(minor, _)| minor)
@@ -50,6 +59,7 @@ impl Default for Options {
         Options {
             request_bytes_max: 1_572_864,
             txn_ops_max: 128,
+            memory_bytes: usize::MAX,
             election_timeout: Duration::from_secs(1),
             strict_reconfig: true,
             progress_interval: Duration::from_secs(600),

@@ -511,6 +511,9 @@ async fn admit_clients(
             root_user::ensure_authentication(node, password, cost).await;
         }
         passed.send_replace(true);
+        if settings.root_password.is_some() {
+            root_user::warn_when_disabled(node).await;
+        }
     }
     std::future::pending().await
 }

@@ -426,6 +426,7 @@ mod tests {
             keys: "pbft.keys".into(),
             listen: Vec::new(),
             clients_tls: None,
+            access: synod_front::http::Access::new(Vec::new(), Vec::new()),
             patience: Duration::ZERO,
             retry: Duration::ZERO,
             interceptor: None,

@@ -48,7 +48,7 @@ pub use self::settings::{Endpoint, Settings};
 pub use self::state::Proxy;
 use crate::keys::read_public;
 use synod_front::contract::Contract;
-use synod_front::http::{Access, Front, Scope};
+use synod_front::http::{Front, Scope};
 use synod_front::listener::{Port, check_system_clock, serve_listener};
 use synod_front::metrics::{Detail, Metrics};
 use synod_front::options::ConnectionLimits;
@@ -155,7 +155,7 @@ pub async fn run(
     let service = Service::new(backend, options, Arc::new(Metrics::new(Detail::Basic)));
     let front = Arc::new(Front {
         service,
-        access: Access::new(Vec::new(), Vec::new()),
+        access: settings.access.clone(),
         limits: ConnectionLimits { drain: DRAIN_MAX, ..ConnectionLimits::default() },
         scope: Scope::Clients,
     });

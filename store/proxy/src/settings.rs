@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_client::ServerAddress;
+use synod_front::http::Access;
 use synod_front::intercept::Interceptor;
 use synod_front::values::Address;
 use synod_tls::client::ClientSide;
@@ -24,6 +25,8 @@ pub struct Settings {
     pub listen: Vec<Address>,
     /// The certificate for clients; needed if the proxy listens at `https` or `unixs`.
     pub clients_tls: Option<ServerFiles>,
+    /// The hosts and origins that may use the JSON gateway.
+    pub access: Access,
     /// How long a request, or the proxy's startup, waits for the members to agree before it fails.
     pub patience: Duration,
     /// After this time a request is sent to the next member, too.

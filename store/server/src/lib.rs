@@ -7,6 +7,7 @@ pub mod demo;
 pub mod descriptors;
 mod discovery;
 pub mod keygen;
+mod log_fields;
 mod log_file;
 mod log_filter;
 mod log_queue;

@@ -2,11 +2,12 @@
 //!
 //! A write to a pipe blocks while nobody reads it, and a write to a file while its disk hangs. So
 //! only the queue's own thread writes. If it falls too far behind, new lines are dropped and
-//! counted: serving clients matters more than a complete log.
+//! counted: serving clients matters more than a complete log. Only an error that may end the process
+//! is always kept.
 
 use std::io::{self, Write};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
@@ -21,6 +22,12 @@ const POLL_EVERY: Duration = Duration::from_micros(200);
 /// The lines that all queues have accepted, and not written yet.
 static UNWRITTEN: AtomicUsize = AtomicUsize::new(0);
 
+/// The errors among those lines.
+static UNWRITTEN_ERRORS: AtomicUsize = AtomicUsize::new(0);
+
+/// Whether the exiting process has given up all lines but the errors.
+static KEEPS_ONLY_ERRORS: AtomicBool = AtomicBool::new(false);
+
 /// The lines that wait for one output.
 #[derive(Default)]
 pub(crate) struct LogQueue {
@@ -30,10 +37,16 @@ pub(crate) struct LogQueue {
 
 #[derive(Default)]
 struct Backlog {
-    lines: Vec<Vec<u8>>,
+    lines: Vec<Line>,
     bytes: usize,
     /// The number of lines that were dropped after `lines`.
     dropped: u64,
+}
+
+struct Line {
+    text: Vec<u8>,
+    /// Whether the line came from [`LogQueue::push_error`].
+    is_error: bool,
 }
 
 impl LogQueue {
@@ -53,18 +66,29 @@ impl LogQueue {
     }
 
     /// Queues a line, or drops it. Never waits for the output.
-    pub(crate) fn push(&self, line: &[u8]) {
+    pub(crate) fn push(&self, text: &[u8]) {
+        self.push_within(QUEUED_BYTES_MAX, Line { text: text.to_vec(), is_error: false });
+    }
+
+    /// Queues an error that may end the process, also if other lines have filled the queue.
+    pub(crate) fn push_error(&self, text: &[u8]) {
+        // Tasks can panic again and again without ending the process, so this has a limit too.
+        self.push_within(4 * QUEUED_BYTES_MAX, Line { text: text.to_vec(), is_error: true });
+    }
+
+    fn push_within(&self, bytes_max: usize, line: Line) {
         let mut backlog = self.backlog.lock();
         // The size only grows until the thread takes all lines. So the dropped lines form one gap
         // at the end of the backlog.
-        if backlog.bytes >= QUEUED_BYTES_MAX {
+        if backlog.bytes >= bytes_max {
             backlog.dropped += 1;
             LOG_LINES_DROPPED.fetch_add(1, Ordering::Relaxed);
             return;
         }
         UNWRITTEN.fetch_add(1, Ordering::SeqCst);
-        backlog.bytes += line.len();
-        backlog.lines.push(line.to_vec());
+        UNWRITTEN_ERRORS.fetch_add(line.is_error.into(), Ordering::SeqCst);
+        backlog.bytes += line.text.len();
+        backlog.lines.push(line);
         drop(backlog);
         self.has_lines.notify_one();
     }
@@ -85,9 +109,13 @@ impl LogQueue {
                 );
             }
             for line in lines {
+                let is_wanted = line.is_error || !KEEPS_ONLY_ERRORS.load(Ordering::SeqCst);
                 // One write for each line keeps it whole on a pipe that other processes share. An
-                // error cannot be reported, because the report would go to the same output.
-                let _ = output.write_all(&line);
+                // error is only counted, because a report would go to the same output.
+                if is_wanted && output.write_all(&line.text).is_err() {
+                    LOG_LINES_DROPPED.fetch_add(1, Ordering::Relaxed);
+                }
+                UNWRITTEN_ERRORS.fetch_sub(line.is_error.into(), Ordering::SeqCst);
                 UNWRITTEN.fetch_sub(1, Ordering::SeqCst);
             }
         }
@@ -97,8 +125,32 @@ impl LogQueue {
 /// Waits until all queued lines are written, for at most `timeout`. It takes no lock and allocates
 /// nothing, so a signal handler may call it.
 pub(crate) fn flush(timeout: Duration) {
+    await_zero(&UNWRITTEN, timeout);
+}
+
+/// If an error is still queued, gives up the lines before it, and waits until it is written, for at
+/// most `timeout`. A signal handler may call it too.
+pub(crate) fn flush_errors(timeout: Duration) {
+    if UNWRITTEN_ERRORS.load(Ordering::SeqCst) == 0 {
+        return;
+    }
+    KEEPS_ONLY_ERRORS.store(true, Ordering::SeqCst);
+    // A full pipe takes the error once it is larger, and keeps it for a reader that returns after
+    // the exit. The call fails, without harm, for anything but a pipe.
+    #[cfg(target_os = "linux")]
+    // SAFETY: the calls take no pointers.
+    unsafe {
+        let size = libc::fcntl(libc::STDERR_FILENO, libc::F_GETPIPE_SZ);
+        if size > 0 {
+            libc::fcntl(libc::STDERR_FILENO, libc::F_SETPIPE_SZ, size.saturating_mul(2));
+        }
+    }
+    await_zero(&UNWRITTEN_ERRORS, timeout);
+}
+
+fn await_zero(count: &AtomicUsize, timeout: Duration) {
     let began = Instant::now();
-    while UNWRITTEN.load(Ordering::SeqCst) > 0 && began.elapsed() < timeout {
+    while count.load(Ordering::SeqCst) > 0 && began.elapsed() < timeout {
         std::thread::sleep(POLL_EVERY);
     }
 }

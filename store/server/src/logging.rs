@@ -16,20 +16,28 @@ use std::{fmt, io};
 use synod_member::config::{LogFormat, LogOutput, LogOutputs, Rotation};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
-use tracing_subscriber::filter::filter_fn;
+use tracing_subscriber::filter::{LevelFilter, filter_fn};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
-use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, MakeWriter};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 
+use crate::log_fields::{ConsoleFields, Cutting};
 use crate::log_file::LogFile;
 use crate::log_filter::LogFilter;
 use crate::log_queue::{self, LogQueue};
 
 /// How long an exiting process waits for its log to be written; then the remaining lines are lost.
 const FLUSH_MAX: Duration = Duration::from_secs(2);
+
+/// How much longer an exiting process waits until standard error takes its last error.
+const LAST_ERROR_FLUSH_MAX: Duration = Duration::from_secs(10);
+
+/// The target of a line that says why the process exits. No filter and no full queue drops it, and
+/// it goes to standard error too, because the disk of a log file may be full.
+pub(crate) const LAST_ERROR: &str = "synod_server::last_error";
 
 /// The queue of standard error, once logging has started. Panics and fatal errors go there even if
 /// the log goes elsewhere.
@@ -50,38 +58,41 @@ pub(crate) fn start(
     }
     let from_environment = std::env::var("SYNOD_LOG").ok().and_then(|text| LogFilter::parse(&text));
     let filter = from_environment.or_else(|| LogFilter::parse(level)).unwrap_or_default();
-    let level_max = filter.level_max();
-    let filter = filter_fn(move |event| filter.enables(event)).with_max_level_hint(level_max);
+    let level_max = filter.level_max().max(LevelFilter::ERROR);
+    let filter = filter_fn(move |event| event.target() == LAST_ERROR || filter.enables(event))
+        .with_max_level_hint(level_max);
     let outputs = outputs.into();
     let has_colour = wants_colour(&outputs);
     let outputs = Outputs::open(outputs)?;
-    let writer = move || outputs.clone();
     let builder = tracing_subscriber::fmt()
         .with_max_level(level_max)
-        .with_writer(writer)
+        .with_writer(outputs)
         .with_target(false)
         // The subscriber would print such an error to standard error, on the thread that logs.
         .log_internal_errors(false);
     // A test may have installed a subscriber already.
     let _ = match format {
         LogFormat::Json => builder.event_format(EtcdJson).finish().with(filter).try_init(),
-        LogFormat::Console => builder.with_ansi(has_colour).finish().with(filter).try_init(),
+        LogFormat::Console => {
+            builder.with_ansi(has_colour).fmt_fields(ConsoleFields).finish().with(filter).try_init()
+        }
     };
     queue_panic_messages();
     flush_on_abort();
     Ok(())
 }
 
-/// Waits until the queued lines are written, for at most [`FLUSH_MAX`].
+/// Waits until the queued lines are written, for at most [`FLUSH_MAX`], and longer for an error.
 pub(crate) fn flush() {
     log_queue::flush(FLUSH_MAX);
+    log_queue::flush_errors(LAST_ERROR_FLUSH_MAX);
 }
 
 /// Prints a line of plain text to standard error. Once logging has started, the line is queued
 /// behind the log's lines.
 pub(crate) fn print_error(text: &str) {
     match STDERR.get() {
-        Some(queue) => queue.push(format!("{text}\n").as_bytes()),
+        Some(queue) => queue.push_error(format!("{text}\n").as_bytes()),
         None => eprintln!("{text}"),
     }
 }
@@ -129,14 +140,23 @@ fn flush_on_abort() {
             libc::raise(signal);
         }
     }
-    // SAFETY: the handler has the required signature. It only reads an atomic and the clock, and
-    // sleeps, which is async-signal-safe.
+    // SAFETY: the handler has the required signature. It only uses atomics, the clock and `fcntl`,
+    // and sleeps, which is async-signal-safe.
     unsafe { libc::signal(libc::SIGABRT, on_abort as *const () as libc::sighandler_t) };
 }
 
 /// The queues of the log's destinations.
-#[derive(Clone)]
-struct Outputs(Arc<[Arc<LogQueue>]>);
+struct Outputs {
+    listed: Vec<Arc<LogQueue>>,
+    /// The queue of standard error, which may also be listed.
+    stderr: Arc<LogQueue>,
+}
+
+/// Queues one line.
+struct LineWriter<'a> {
+    outputs: &'a Outputs,
+    is_last_error: bool,
+}
 
 impl Outputs {
     /// Starts a thread for standard error, and for each other destination.
@@ -155,7 +175,7 @@ impl Outputs {
                 })?,
             });
         }
-        Ok(Outputs(queues.into()))
+        Ok(Outputs { listed: queues, stderr: stderr.clone() })
     }
 }
 
@@ -172,11 +192,30 @@ fn open_file(path: &Path, rotation: Option<Rotation>) -> Box<dyn Write> {
     }
 }
 
-impl Write for Outputs {
+impl<'a> MakeWriter<'a> for Outputs {
+    type Writer = LineWriter<'a>;
+
+    fn make_writer(&'a self) -> LineWriter<'a> {
+        LineWriter { outputs: self, is_last_error: false }
+    }
+
+    fn make_writer_for(&'a self, event: &tracing::Metadata<'_>) -> LineWriter<'a> {
+        LineWriter { outputs: self, is_last_error: event.target() == LAST_ERROR }
+    }
+}
+
+impl Write for LineWriter<'_> {
     /// The subscriber passes each line in one call.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        for queue in self.0.iter() {
-            queue.push(line);
+        let Outputs { listed, stderr } = self.outputs;
+        if self.is_last_error {
+            stderr.push_error(line);
+        }
+        for queue in listed {
+            let has_line = self.is_last_error && Arc::ptr_eq(queue, stderr);
+            if !has_line {
+                queue.push(line);
+            }
         }
         Ok(line.len())
     }
@@ -217,7 +256,7 @@ where
         SystemTime.format_time(&mut Writer::new(&mut now))?;
         let level = event.metadata().level().as_str().to_lowercase();
         let mut fields = Fields { message: String::new(), rest: serde_json::Map::new() };
-        event.record(&mut fields);
+        event.record(&mut Cutting(&mut fields));
         let level = serde_json::Value::from(level);
         let now = serde_json::Value::from(now);
         write!(

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
+use synod_front::http::Access;
 use synod_front::values::Address;
 use synod_member::config::{LogFormat, LogOutput};
 use synod_member::contract;
@@ -120,6 +121,7 @@ fn settings(target: &Target, options: &Options) -> Result<Settings> {
         endpoints,
         members_tls,
         clients_tls,
+        access: Access::new(Vec::new(), Vec::new()),
         keys: options.pbft_peers_keys.clone(),
         listen,
         patience: duration("command-timeout", target.command_timeout)?,

@@ -136,6 +136,6 @@ async fn serve(settings: Settings, signals: &mut StopSignals) -> ExitCode {
         never = signals.enforce(stop_in_time) => never,
     };
     let Err(wrong) = outcome else { return ExitCode::SUCCESS };
-    tracing::error!(error = %wrong, "the member has stopped");
+    tracing::error!(target: logging::LAST_ERROR, error = %wrong, "the member has stopped");
     ExitCode::FAILURE
 }

@@ -54,6 +54,7 @@ impl StopSignals {
             }
             () = stop => {
                 tracing::error!(
+                    target: logging::LAST_ERROR,
                     "the stop has exceeded its deadline; exiting immediately. If no start was in progress, check the disks and mounts"
                 );
                 self.flush().await;

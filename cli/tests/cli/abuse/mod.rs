@@ -5,12 +5,14 @@
 //! streams), `crowds` those of many (connections, watchers that never read, large ranges). Memory
 //! is the kernel's peak value of the process, so that no short peak is missed. `resources` has the
 //! limits of file descriptors and of incomplete requests. `secrets` checks what a client learns
-//! without a login. `unread` has clients that send and never read.
+//! without a login. `unread` has clients that send and never read, and `single` requests that cost
+//! far more than their size.
 
 mod crowds;
 mod frames;
 mod good;
 mod resources;
 mod secrets;
+mod single;
 mod unread;
 mod wire;

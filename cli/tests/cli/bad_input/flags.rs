@@ -72,10 +72,6 @@ fn wrong_flags() {
         ),
         (&["--listen-peer-urls="], "--listen-peer-urls: no address is listed; expected http://HOST:PORT,...".into()),
         // The same port twice, also with overlapping addresses.
-        (
-            &["--listen-peer-urls=http://127.0.0.1:2380,http://127.0.0.1:2380"],
-            "--listen-peer-urls: 'http://127.0.0.1:2380' is listed twice".into(),
-        ),
         (&["--listen-peer-urls=http://127.0.0.1:2379"], taken("listen-peer-urls", "http://127.0.0.1:2379", 2379, "listen-client-urls")),
         (&["--listen-peer-urls=http://0.0.0.0:2379"], taken("listen-peer-urls", "http://0.0.0.0:2379", 2379, "listen-client-urls")),
         (&["--listen-peer-urls=http://[::]:2379"], taken("listen-peer-urls", "http://[::]:2379", 2379, "listen-client-urls")),

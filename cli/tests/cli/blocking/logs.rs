@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::os::unix::process::ExitStatusExt;
 
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::common::{Cluster, Member, Process, Signal, until};
 
@@ -105,4 +105,56 @@ fn queued_lines_are_flushed_before_the_exit() {
         let expected = (signal == Signal::ABORT).then_some(signal.as_raw());
         assert_eq!(process.wait().signal(), expected);
     }
+}
+
+/// Starts the second member of a pair as `start` says, and removes it, which is a fatal error.
+fn remove_second<T>(cluster: &Cluster, start: impl FnOnce(&Member) -> T) -> T {
+    cluster.members[0].start();
+    let started = start(&cluster.members[1]);
+    let status = cluster.members[1].status().expect("a status");
+    let request = json!({ "ID": status.header.expect("a header").member_id.to_string() });
+    until("the member is removed", || {
+        match cluster.members[0].client().call("/v3/cluster/member/remove", &request) {
+            Ok(_) => true,
+            Err(error) => format!("{error:?}").contains("member not found"),
+        }
+    });
+    started
+}
+
+/// The reason for an exit is in the pipe, although the queue was full and nobody read it until then.
+#[test]
+fn the_last_error_passes_a_full_queue() {
+    let cluster = Cluster::prepare(2, &[]);
+    let (mut process, mut reader) = remove_second(&cluster, |member| {
+        let started = start_unread(member);
+        until("lines are dropped", || {
+            fill_the_pipe(member);
+            member.metric(DROPPED) > Some(0)
+        });
+        started
+    });
+    assert!(!process.wait().success());
+    let mut log = String::new();
+    reader.read_to_string(&mut log).expect("text");
+    let last = log.lines().last().expect("a line");
+    assert!(last.contains("the member has stopped") && last.contains("removed"), "{last}");
+}
+
+/// Standard error gets the reason for an exit, although the log goes to a full disk and is filtered.
+#[test]
+fn the_last_error_passes_a_full_disk() {
+    let cluster = Cluster::prepare(2, &["--log-outputs=/dev/full"]);
+    let (mut reader, writer) = std::io::pipe().expect("a pipe");
+    let mut process = remove_second(&cluster, |member| {
+        let filter = "synod_net=info";
+        let process = Process::start(member.command().env("SYNOD_LOG", filter).stderr(writer));
+        until("the member serves", || member.is_healthy());
+        until("lost lines are counted", || member.metric(DROPPED) > Some(0));
+        process
+    });
+    assert!(!process.wait().success());
+    let mut log = String::new();
+    reader.read_to_string(&mut log).expect("text");
+    assert!(log.lines().count() == 1 && log.contains("removed"), "{log}");
 }

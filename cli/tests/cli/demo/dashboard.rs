@@ -147,6 +147,26 @@ fn other_pages_cannot_cause_faults() {
     }
     let member = address("  m1 ");
     assert_has(&send(&member, "POST", &format!("host: {member}\r\n{json}"), fault), "HTTP/1.1 404");
+    let put = ("/v3/kv/put", r#"{"key":"c2VhdA==","value":"c29sZA=="}"#);
+    for (fields, status) in [
+        (
+            format!("host: {member}\r\norigin: http://other.example\r\ncontent-type: text/plain"),
+            403,
+        ),
+        (format!("host: {member}\r\norigin: null"), 403),
+        ("host: other.example:80\r\norigin: http://other.example:80".to_owned(), 421),
+    ] {
+        let response = send(&member, "POST", &fields, put);
+        assert_has(&response, &format!("HTTP/1.1 {status}"));
+        assert!(!response.contains("access-control"), "{response}");
+    }
+    let from_dashboard = format!("host: {member}\r\norigin: http://{dashboard}");
+    let response = send(&member, "POST", &from_dashboard, ("/v3/cluster/member/list", "{}"));
+    assert_has(&response, &format!("access-control-allow-origin: http://{dashboard}"));
+    let (_, peer_url) = response.split_once(r#""peerURLs":["http://"#).expect("a member");
+    let (peer, _) = peer_url.split_once('"').expect("a URL");
+    let from_other = format!("host: {peer}\r\nOrigin: http://other.example");
+    assert_has(&send(peer, "POST", &from_other, ("/synod/membership", "")), "HTTP/1.1 403");
     assert_has(&send(&dashboard, "GET", "host: other.example:80", ("/data", "")), "HTTP/1.1 403");
     assert_eq!(shell.run("synod get seat"), "");
     assert!(!shell.run("synod demo status").contains("cut off"));

@@ -99,6 +99,31 @@ fn systemd_is_notified() {
     assert!(member.wait().success());
 }
 
+/// `NOTIFY_SOCKET` may name a socket in the abstract namespace, and a URL may be listed twice.
+#[test]
+#[cfg(target_os = "linux")]
+fn what_etcd_accepts_from_templates_is_accepted() {
+    use std::os::linux::net::SocketAddrExt;
+    use std::os::unix::net::{SocketAddr, UnixDatagram};
+    let cluster = Cluster::prepare(1, &["--log-level=error"]);
+    let member = &cluster.members[0];
+    member.configure(|launch| {
+        for flag in launch.flags.iter_mut().filter(|flag| flag.contains("-urls=")) {
+            let (_, url) = flag.split_once('=').expect("a value");
+            *flag = format!("{flag},{url}");
+        }
+    });
+    let name = format!("synod-test/{}", member.client);
+    let address = SocketAddr::from_abstract_name(&name).expect("a name");
+    let systemd = UnixDatagram::bind_addr(&address).expect("a socket");
+    systemd.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    let _process = Process::start(member.command().env("NOTIFY_SOCKET", format!("@{name}")));
+    let mut message = [0; 64];
+    let length = systemd.recv(&mut message).expect("a message in time");
+    assert_eq!(&message[..length], b"READY=1\n");
+    until("the member serves", || member.is_healthy());
+}
+
 /// Three members have the same data, tolerate the loss of any one without a client error, and
 /// agree.
 #[test]

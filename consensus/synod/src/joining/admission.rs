@@ -28,8 +28,15 @@ pub async fn decide<W: Send + 'static>(
         // `NotReady` means that all checks have passed except for the call back.
         (MemberReply::Declined(Decline::NotReady), MemberRequest::Join(applicant)) => {
             call_back(&applicant, security).await.map_err(RequestError::Other)?;
-            let verified = MemberRequest::Join(Applicant { is_verified: true, ..applicant });
-            engine.request(verified).await.map_err(stopping)
+            let verified =
+                MemberRequest::Join(Applicant { is_verified: true, ..applicant.clone() });
+            let reply = engine.request(verified).await.map_err(stopping)?;
+            // The leader has begun to add the applicant. Its further requests do not get here.
+            if reply == MemberReply::Declined(Decline::Busy) {
+                let (remote, peer_urls) = (synod_net::page_caller(), applicant.peer_urls.join(","));
+                tracing::info!(remote, member = %applicant.id, peer_urls, "audit: member admitted");
+            }
+            Ok(reply)
         }
         (reply, _) => Ok(reply),
     }

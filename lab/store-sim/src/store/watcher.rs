@@ -147,6 +147,7 @@ impl Watchers<SimulatedStore> for StoreWatchers {
                 WatchOutput::Refused { .. }
                 | WatchOutput::Canceled { .. }
                 | WatchOutput::Revoked { .. }
+                | WatchOutput::TooLarge { .. }
                 | WatchOutput::TakenBack { .. } => return false,
             }
             connection.said.push(response);

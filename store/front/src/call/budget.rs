@@ -3,14 +3,15 @@
 //! A client may open many streams and withhold the last byte of each request, or ask for large
 //! responses and read none. Incomplete requests and unsent responses therefore count against a
 //! budget, and are refused beyond it. Requests that arrive complete and responses that are sent at
-//! once, the usual case, are not counted.
+//! once, the usual case, are not counted. A watch counts as a request for as long as it exists.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use crate::status::{self, Status};
 
-/// Bytes of incomplete requests.
+/// Bytes of incomplete requests and of watches. Watches get at most four fifths of it, and at most a
+/// quarter of the memory limit.
 pub const REQUESTS_BYTES_MAX: usize = 256 << 20;
 
 /// Bytes of responses that wait for their clients.
@@ -49,7 +50,12 @@ impl MemoryBudget {
     /// it holds four times what is still free. A single flooding connection thus leaves about a
     /// fifth for others.
     pub(crate) fn part(self: &Arc<Self>) -> Arc<MemoryBudget> {
-        Arc::new(MemoryBudget { whole: Some(self.clone()), ..MemoryBudget::new(self.bytes_max) })
+        self.part_up_to(self.bytes_max)
+    }
+
+    /// As [`MemoryBudget::part`], with a limit of its own.
+    pub(crate) fn part_up_to(self: &Arc<Self>, bytes_max: usize) -> Arc<MemoryBudget> {
+        Arc::new(MemoryBudget { whole: Some(self.clone()), ..MemoryBudget::new(bytes_max) })
     }
 
     /// Reserves bytes if they fit, and returns whether they did.
@@ -57,7 +63,8 @@ impl MemoryBudget {
         // Adding first keeps two threads from both taking the last free bytes.
         let held = self.held.fetch_add(bytes, Relaxed);
         let fits = match &self.whole {
-            None => held + bytes <= self.bytes_max,
+            _ if held + bytes > self.bytes_max => false,
+            None => true,
             Some(whole) => {
                 let free = whole.bytes_max.saturating_sub(whole.held.load(Relaxed));
                 if held / 4 <= free { whole.try_reserve(bytes) } else { false }

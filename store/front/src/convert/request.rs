@@ -15,11 +15,15 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 use synod_kv::OpError;
 use synod_kv::op::{
     Compare, CompareResult, CompareTarget, Content, DeleteRange, Put, RangeRequest, TXN_DEPTH_MAX,
-    Txn, TxnOp,
+    TXN_OPS_MAX, Txn, TxnOp,
 };
 use synod_kv::validate;
 
 use crate::status::{self, Code, Status};
+
+/// The operations and comparisons of a transaction with all nested ones, for each operation that
+/// `--max-txn-ops` allows; a larger transaction is refused.
+const TXN_PARTS_PER_OP_MAX: usize = 256;
 
 /// A field of a message.
 struct Field {
@@ -207,14 +211,39 @@ fn delete_fields(mut from: Bytes) -> Result<DeleteRange, Status> {
 /// # Errors
 /// Invalid protobuf, and the errors of [`Txn::validate`].
 pub fn txn(body: Bytes, ops_max: usize) -> Result<Txn, Status> {
-    let txn = txn_fields(body, 1)?;
+    let mut allowance = Allowance { ops_max, parts_left: txn_parts_max(ops_max) };
+    let txn = txn_fields(body, 1, &mut allowance)?;
     txn.validate(ops_max)?;
     Ok(txn)
 }
 
+/// The most operations and comparisons of a transaction with all nested ones. Nesting multiplies
+/// what `ops_max` allows, so without this limit a valid request could have a million of them.
+pub(crate) fn txn_parts_max(ops_max: usize) -> usize {
+    ops_max.max(TXN_OPS_MAX).saturating_mul(TXN_PARTS_PER_OP_MAX)
+}
+
+/// What the rest of a transaction may contain. Two bytes can encode a part that takes over a
+/// hundred bytes of memory, so the parts are counted before they are decoded.
+struct Allowance {
+    ops_max: usize,
+    parts_left: usize,
+}
+
+impl Allowance {
+    /// Counts one more element of `list`.
+    fn take<T>(&mut self, list: &[T]) -> Result<(), Status> {
+        if list.len() >= self.ops_max || self.parts_left == 0 {
+            return Err(status::too_many_ops());
+        }
+        self.parts_left -= 1;
+        Ok(())
+    }
+}
+
 /// Decodes a transaction at a level of nesting, counted from 1. The limit keeps a request from
 /// overflowing the stack.
-fn txn_fields(mut from: Bytes, depth: usize) -> Result<Txn, Status> {
+fn txn_fields(mut from: Bytes, depth: usize, allowance: &mut Allowance) -> Result<Txn, Status> {
     const NAME: &str = "TxnRequest";
     // One level more than allowed is decoded, so that the store's validation reports the error in
     // its own order.
@@ -224,9 +253,15 @@ fn txn_fields(mut from: Bytes, depth: usize) -> Result<Txn, Status> {
     let mut txn = Txn::default();
     while let Some(field) = next(&mut from, NAME)? {
         match field.number {
-            1 => txn.compare.push(compare(field.bytes(NAME)?)?),
-            2 => txn.success.push(request_op(field.bytes(NAME)?, depth)?),
-            3 => txn.failure.push(request_op(field.bytes(NAME)?, depth)?),
+            1 => {
+                allowance.take(&txn.compare)?;
+                txn.compare.push(compare(field.bytes(NAME)?)?);
+            }
+            number @ (2 | 3) => {
+                let branch = if number == 2 { &mut txn.success } else { &mut txn.failure };
+                allowance.take(branch)?;
+                branch.push(request_op(field.bytes(NAME)?, depth, allowance)?);
+            }
             _ => {}
         }
     }
@@ -235,7 +270,7 @@ fn txn_fields(mut from: Bytes, depth: usize) -> Result<Txn, Status> {
 
 /// Decodes one operation of a transaction at `depth`. If none is set, it returns `TxnOp::Empty`,
 /// which validation refuses.
-fn request_op(mut from: Bytes, depth: usize) -> Result<TxnOp, Status> {
+fn request_op(mut from: Bytes, depth: usize, allowance: &mut Allowance) -> Result<TxnOp, Status> {
     const NAME: &str = "RequestOp";
     let mut op = TxnOp::Empty;
     while let Some(field) = next(&mut from, NAME)? {
@@ -247,7 +282,7 @@ fn request_op(mut from: Bytes, depth: usize) -> Result<TxnOp, Status> {
             }
             2 => TxnOp::Put(put_fields(field.bytes(NAME)?)?),
             3 => TxnOp::DeleteRange(delete_fields(field.bytes(NAME)?)?),
-            4 => TxnOp::Txn(txn_fields(field.bytes(NAME)?, depth + 1)?),
+            4 => TxnOp::Txn(txn_fields(field.bytes(NAME)?, depth + 1, allowance)?),
             _ => continue,
         };
     }

@@ -14,6 +14,9 @@ use crate::body::Body;
 pub struct Access {
     hosts: Vec<String>,
     origins: Vec<String>,
+    /// Whether a request from a page of an origin that is not listed is refused. Otherwise, as in
+    /// etcd, it is executed, and only the browser hides the response from the page.
+    refuses_other_origins: bool,
 }
 
 impl Access {
@@ -21,7 +24,18 @@ impl Access {
     /// all.
     #[must_use]
     pub fn new(hosts: Vec<String>, origins: Vec<String>) -> Access {
-        Access { hosts, origins }
+        Access { hosts, origins, refuses_other_origins: false }
+    }
+
+    /// Allows only loopback's host names, and only the pages that are served at this local port.
+    #[must_use]
+    pub fn for_local_pages(port: u16) -> Access {
+        let hosts = ["127.0.0.1", "localhost"];
+        Access {
+            hosts: hosts.map(str::to_owned).into(),
+            origins: hosts.map(|host| format!("http://{host}:{port}")).into(),
+            refuses_other_origins: true,
+        }
     }
 
     /// Answers a request that needs no handler. As in etcd, a host that is not listed gets 421, and
@@ -34,6 +48,11 @@ impl Access {
             *response.status_mut() = StatusCode::MISDIRECTED_REQUEST;
             return Some(response);
         }
+        if self.refuses_other_origins
+            && let Some(refusal) = self.refuse_origin(request)
+        {
+            return Some(refusal);
+        }
         if request.method() == http::Method::OPTIONS {
             return Some(Response::new(Body::empty()));
         }
@@ -43,8 +62,13 @@ impl Access {
     /// Refuses a WebSocket from an origin or for a host that is not listed. Browsers do not apply
     /// CORS to WebSockets, so the server has to.
     pub(crate) fn refuse_websocket<T>(&self, request: &Request<T>) -> Option<Response<Body>> {
+        self.refuse_origin(request).or_else(|| self.answer(request))
+    }
+
+    /// Refuses a request from another server's page, unless its origin is listed.
+    fn refuse_origin<T>(&self, request: &Request<T>) -> Option<Response<Body>> {
         if foreign_origin(request).is_none_or(|origin| is_listed(&self.origins, origin)) {
-            return self.answer(request);
+            return None;
         }
         let mut response =
             Response::new(Body::full("rejected: the origin is not on the list of --cors\n"));
@@ -75,7 +99,7 @@ impl Access {
 impl Front {
     /// Returns a copy for a connection with TLS, which may name any host.
     pub(crate) fn over_tls(&self) -> Front {
-        let access = Access::new(Vec::new(), self.access.origins.clone());
+        let access = Access { hosts: Vec::new(), ..self.access.clone() };
         Front { service: self.service.clone(), access, ..*self }
     }
 }

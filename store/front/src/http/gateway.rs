@@ -16,9 +16,11 @@ use http_body::Frame;
 use http_body_util::BodyExt;
 use prost_reflect::MessageDescriptor;
 use synod_api::{Method, Shape};
+use synod_kv::op::TXN_OPS_MAX;
 use tokio::sync::oneshot;
 
 use super::json::{self, ObjectSplitter};
+use super::json_size;
 use super::render::{self, Joiner};
 use crate::background::{AT_ONCE_BYTES, run_if_large, run_short};
 use crate::body::{Body, Form, FrameQueue, Upload};
@@ -118,8 +120,9 @@ async fn unary(
         let text = text.map_err(|_| {
             Status::new(Code::DeadlineExceeded, "the request did not arrive in time")
         })??;
+        let ops_max = service.options().txn_ops_max;
         let message =
-            run_if_large(text.len(), move || json::to_protobuf(&text, method.input())).await??;
+            run_if_large(text.len(), move || parse(&text, method.input(), ops_max)).await??;
         // The text counts until it is parsed, which may have to wait for a thread.
         drop(share);
         record.received(&message);
@@ -147,6 +150,12 @@ async fn unary(
         }
     };
     Ok((body, length))
+}
+
+/// Converts a request to protobuf, unless it has too many parts.
+fn parse(text: &[u8], descriptor: MessageDescriptor, txn_ops_max: usize) -> Result<Bytes, Status> {
+    json_size::check(text, txn_ops_max)?;
+    json::to_protobuf(text, descriptor)
 }
 
 /// Renders a large response as JSON piece by piece. Each piece is a valid message with some of the
@@ -302,9 +311,9 @@ impl<T: Upload> JsonSource<T> {
             if let Some(object) = self.objects.next()? {
                 let descriptor = self.descriptor.clone();
                 if object.len() <= AT_ONCE_BYTES {
-                    return json::to_protobuf(&object, descriptor).map(Some);
+                    return parse(&object, descriptor, TXN_OPS_MAX).map(Some);
                 }
-                self.reading = Some(run_short(move || json::to_protobuf(&object, descriptor)));
+                self.reading = Some(run_short(move || parse(&object, descriptor, TXN_OPS_MAX)));
                 continue;
             }
             self.share.set(self.objects.allocated())?;

@@ -5,6 +5,7 @@ mod access;
 pub(crate) mod fuzzing;
 mod gateway;
 mod json;
+mod json_size;
 mod probes;
 mod render;
 

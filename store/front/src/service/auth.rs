@@ -21,8 +21,10 @@ use synod_kv::op::{Op, Signed};
 
 use super::caller::{Requester, TOKEN_LETTERS, digest};
 use super::{Service, decode};
+use crate::audit::AuditLine;
 use crate::auth::{self, TokenKind};
 use crate::background::{failed, run_short};
+use crate::call::origin::Origin;
 use crate::call::payload::Payload;
 use crate::call::session::Place;
 use crate::contract::{Call, Level};
@@ -63,12 +65,13 @@ macro_rules! changes {
         pub(super) async fn $method(
             &self,
             who: &Requester,
+            origin: &Origin,
             body: Bytes,
         ) -> Result<Payload, Status> {
             let $name: pb::$request = decode(body)?;
             self.allow(Call::Users, Level::Linearizable)?;
             let change = $op;
-            let (revision, _) = self.propose(who, Op::Auth(change)).await?;
+            let revision = self.change_access(who, origin, change).await?;
             Ok(Payload::encode(&pb::$response { header: Some(self.header(revision).message()) }))
         }
     )*};
@@ -111,6 +114,7 @@ impl Service {
     pub(super) async fn role_grant_permission(
         &self,
         who: &Requester,
+        origin: &Origin,
         body: Bytes,
     ) -> Result<Payload, Status> {
         let request: pb::AuthRoleGrantPermissionRequest = decode(body)?;
@@ -119,9 +123,21 @@ impl Service {
         let access = Access::numbered(given.perm_type).ok_or(OpError::InvalidAuthManagement)?;
         let permission = Permission { access, key: given.key, range_end: given.range_end };
         let change = AuthOp::RoleGrant { role: request.name, permission };
-        let (revision, _) = self.propose(who, Op::Auth(change)).await?;
+        let revision = self.change_access(who, origin, change).await?;
         let header = Some(self.header(revision).message());
         Ok(Payload::encode(&pb::AuthRoleGrantPermissionResponse { header }))
+    }
+
+    /// Proposes a change of users or roles, and logs it. Returns the revision after it.
+    async fn change_access(
+        &self,
+        who: &Requester,
+        origin: &Origin,
+        change: AuthOp,
+    ) -> Result<i64, Status> {
+        let line = AuditLine::of_auth(&change).by_client(origin);
+        let (revision, _) = line.around(self.propose(who, Op::Auth(change))).await?;
+        Ok(revision)
     }
 
     /// Returns the hash to store for a new password. As in etcd, a client may send a bcrypt hash in
@@ -135,7 +151,12 @@ impl Service {
         auth::hash(password, self.options.auth.bcrypt_cost).await
     }
 
-    pub(super) async fn user_add(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
+    pub(super) async fn user_add(
+        &self,
+        who: &Requester,
+        origin: &Origin,
+        body: Bytes,
+    ) -> Result<Payload, Status> {
         let request: pb::AuthUserAddRequest = decode(body)?;
         self.allow(Call::Users, Level::Linearizable)?;
         if request.name.is_empty() {
@@ -148,7 +169,7 @@ impl Service {
             self.hash_of(request.password, &request.hashed_password).await?
         };
         let change = AuthOp::UserAdd { name: request.name, password, no_password };
-        let (revision, _) = self.propose(who, Op::Auth(change)).await?;
+        let revision = self.change_access(who, origin, change).await?;
         Ok(Payload::encode(&pb::AuthUserAddResponse {
             header: Some(self.header(revision).message()),
         }))
@@ -157,6 +178,7 @@ impl Service {
     pub(super) async fn user_change_password(
         &self,
         who: &Requester,
+        origin: &Origin,
         body: Bytes,
     ) -> Result<Payload, Status> {
         let request: pb::AuthUserChangePasswordRequest = decode(body)?;
@@ -168,7 +190,7 @@ impl Service {
             self.hash_of(request.password, &request.hashed_password).await?
         };
         let change = AuthOp::UserPassword { name: request.name, password };
-        let (revision, _) = self.propose(who, Op::Auth(change)).await?;
+        let revision = self.change_access(who, origin, change).await?;
         let header = Some(self.header(revision).message());
         Ok(Payload::encode(&pb::AuthUserChangePasswordResponse { header }))
     }

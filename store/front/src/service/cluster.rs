@@ -12,7 +12,9 @@ use synod_core::NodeId;
 use synod_node::{Edit, Guard, MemberChange};
 
 use super::{Service, decode};
+use crate::audit::AuditLine;
 use crate::backend::{MemberInfo, spelled_as_known};
+use crate::call::origin::Origin;
 use crate::call::payload::Payload;
 use crate::contract::{Call, Level};
 use crate::status::{Code, Status};
@@ -68,15 +70,17 @@ impl Service {
         self.backend.members().into_iter().map(member_message).collect()
     }
 
-    /// Requests a membership change, with the safety checks that this member's flags ask for.
-    async fn change(&self, edit: Edit) -> Result<(), Status> {
+    /// Requests a membership change, with the safety checks that this member's flags ask for, and logs
+    /// it.
+    async fn change(&self, origin: &Origin, edit: Edit) -> Result<(), Status> {
+        let line = AuditLine::of_edit(&edit).by_client(origin);
         let guard = if self.options.strict_reconfig { Guard::Quorum } else { Guard::None };
         let change =
             MemberChange { edit, guard, learners_max: self.options.learners_max, is_repeat: false };
-        Ok(self.backend.change_members(change).await?)
+        line.around(async { Ok(self.backend.change_members(change).await?) }).await
     }
 
-    pub(super) async fn member_add(&self, body: Bytes) -> Result<Payload, Status> {
+    pub(super) async fn member_add(&self, origin: &Origin, body: Bytes) -> Result<Payload, Status> {
         let request: pb::MemberAddRequest = decode(body)?;
         self.allow(Call::Reconfigure, Level::Linearizable)?;
         let addresses = addresses(&request.peer_urls)?;
@@ -84,7 +88,7 @@ impl Service {
         let id = added_member_id(&addresses, self.backend.identity().cluster, nanos);
         let peer_urls = spelled_as_known(&addresses, &self.backend.members());
         let is_learner = request.is_learner;
-        self.change(Edit::Add { id, peer_urls: peer_urls.clone(), is_learner }).await?;
+        self.change(origin, Edit::Add { id, peer_urls: peer_urls.clone(), is_learner }).await?;
         // When a cluster grows from one voter to two, a barrier would wait for the new voter, which
         // has not started. None is needed, because this member has made the change itself.
         let other_voters =
@@ -104,10 +108,14 @@ impl Service {
         }))
     }
 
-    pub(super) async fn member_remove(&self, body: Bytes) -> Result<Payload, Status> {
+    pub(super) async fn member_remove(
+        &self,
+        origin: &Origin,
+        body: Bytes,
+    ) -> Result<Payload, Status> {
         let request: pb::MemberRemoveRequest = decode(body)?;
         self.allow(Call::Reconfigure, Level::Linearizable)?;
-        self.change(Edit::Remove(NodeId(request.id))).await?;
+        self.change(origin, Edit::Remove(NodeId(request.id))).await?;
         // A member that has removed itself is no longer served by the others, so it edits its own
         // list instead.
         if request.id != self.backend.identity().member.0 {
@@ -121,20 +129,28 @@ impl Service {
         }))
     }
 
-    pub(super) async fn member_update(&self, body: Bytes) -> Result<Payload, Status> {
+    pub(super) async fn member_update(
+        &self,
+        origin: &Origin,
+        body: Bytes,
+    ) -> Result<Payload, Status> {
         let request: pb::MemberUpdateRequest = decode(body)?;
         self.allow(Call::Reconfigure, Level::Linearizable)?;
         let peer_urls = spelled_as_known(&addresses(&request.peer_urls)?, &self.backend.members());
-        self.change(Edit::Update { id: NodeId(request.id), peer_urls }).await?;
+        self.change(origin, Edit::Update { id: NodeId(request.id), peer_urls }).await?;
         self.read_barrier_if_any().await?;
         let header = Some(self.header(0).message());
         Ok(Payload::encode(&pb::MemberUpdateResponse { header, members: self.members() }))
     }
 
-    pub(super) async fn member_promote(&self, body: Bytes) -> Result<Payload, Status> {
+    pub(super) async fn member_promote(
+        &self,
+        origin: &Origin,
+        body: Bytes,
+    ) -> Result<Payload, Status> {
         let request: pb::MemberPromoteRequest = decode(body)?;
         self.allow(Call::Reconfigure, Level::Linearizable)?;
-        self.change(Edit::Promote(NodeId(request.id))).await?;
+        self.change(origin, Edit::Promote(NodeId(request.id))).await?;
         self.read_barrier_if_any().await?;
         let header = Some(self.header(0).message());
         Ok(Payload::encode(&pb::MemberPromoteResponse { header, members: self.members() }))

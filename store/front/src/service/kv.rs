@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use synod_api::etcdserverpb as pb;
-use synod_kv::op::{DeleteRange, Op, OpReply, RangeRequest, Txn, TxnOp};
+use synod_kv::op::{Content, DeleteRange, Op, OpReply, RangeRequest, Txn, TxnOp};
 use synod_kv::operands::Operands;
 use synod_kv::range::{RangeCursor, StreamPace};
 use synod_kv::view::View;
@@ -30,7 +30,7 @@ use crate::call::stream::{Inbox, Outbox};
 use crate::contract::{Call, Level};
 use crate::convert::{reply, request};
 use crate::fairness::Flow;
-use crate::status::{self, Status};
+use crate::status::{self, Code, Status};
 
 /// A range over more keys than this is read from a snapshot on a background thread, without holding
 /// the store's lock.
@@ -39,9 +39,12 @@ const BREADTH_MAX: usize = 512;
 /// A range whose response exceeds this many bytes is broad, however few keys it has.
 const NARROW_BYTES: usize = 1 << 20;
 
-/// Bytes that the reads of one transaction, or the previous pairs of a deletion, may return; more
-/// is refused before any change.
+/// Bytes that the reads of one transaction, or the previous pairs of a deletion, may return, or a
+/// sixteenth of the memory limit if that is less; more is refused before any change.
 const TOGETHER_BYTES_MAX: u64 = 256 << 20;
+
+/// Bytes after which a message of a RangeStream gets no further pair.
+const CHUNK_BYTES_MAX: usize = 16 << 20;
 
 /// For fewer keys than this, the size of a response is not computed in advance.
 const UNCOUNTED_KEYS: usize = 16;
@@ -116,11 +119,29 @@ fn covers_ranges(txn: &Txn) -> bool {
         || txn.success.iter().chain(&txn.failure).any(reads_several)
 }
 
+/// The key of an operation that returns or copies the stored value of that one key.
+fn single_key_read(op: &TxnOp) -> Option<&Bytes> {
+    match op {
+        TxnOp::Range(range) if range.range_end.is_empty() => Some(&range.key),
+        TxnOp::Put(put) if put.flags.prev_kv || put.flags.ignore_value => Some(&put.key),
+        TxnOp::DeleteRange(delete) if delete.prev_kv && delete.range_end.is_empty() => {
+            Some(&delete.key)
+        }
+        _ => None,
+    }
+}
+
+/// Whether a transaction may touch so many stored values that their size matters.
+fn reads_many(txn: &Txn) -> bool {
+    let single_keys = txn.success.iter().chain(&txn.failure).filter_map(single_key_read);
+    covers_ranges(txn) || single_keys.count() >= UNCOUNTED_KEYS
+}
+
 /// Whether memory must be reserved for the response of a write before it is proposed.
 pub(super) fn needs_reservation(op: &Op) -> bool {
     match op {
         Op::DeleteRange(delete) => previous_pairs(delete).is_some(),
-        Op::Txn(txn) => covers_ranges(txn),
+        Op::Txn(txn) => reads_many(txn),
         _ => false,
     }
 }
@@ -136,22 +157,63 @@ fn encode_write(header: reply::Header, reply: &OpReply) -> Result<Payload, Statu
     }
 }
 
-/// Collects the ranges that a transaction reads and compares. Only one branch will run, so the
-/// reads of both are an upper bound.
-fn gather_reads(txn: &Txn, reads: &mut Vec<RangeRequest>, compared: &mut Vec<RangeRequest>) {
-    let ranges = txn.compare.iter().filter(|compare| !compare.range_end.is_empty());
-    compared.extend(ranges.map(|compare| RangeRequest {
-        key: compare.key.clone(),
-        range_end: compare.range_end.clone(),
-        ..RangeRequest::default()
-    }));
-    for op in txn.success.iter().chain(&txn.failure) {
-        match op {
-            TxnOp::Range(range) => reads.push(range.clone()),
-            TxnOp::DeleteRange(delete) => reads.extend(previous_pairs(delete)),
-            TxnOp::Txn(inner) => gather_reads(inner, reads, compared),
-            TxnOp::Put(_) | TxnOp::Empty => {}
+/// The keys that a request touches. Only one branch of a transaction will run, so the operations of
+/// both are an upper bound.
+#[derive(Default)]
+struct Footprint {
+    /// The ranges whose pairs are returned or copied.
+    reads: Vec<RangeRequest>,
+    /// The ranges that are compared.
+    compared: Vec<RangeRequest>,
+    /// The key of each put, with the bytes of its pair.
+    puts: Vec<(Bytes, u64)>,
+}
+
+impl Footprint {
+    fn add(&mut self, txn: &Txn) {
+        let ranges = txn.compare.iter().filter(|compare| !compare.range_end.is_empty());
+        self.compared.extend(ranges.map(|compare| RangeRequest {
+            key: compare.key.clone(),
+            range_end: compare.range_end.clone(),
+            ..RangeRequest::default()
+        }));
+        for op in txn.success.iter().chain(&txn.failure) {
+            match op {
+                TxnOp::Range(range) => {
+                    self.reads.push(range.clone());
+                    continue;
+                }
+                TxnOp::DeleteRange(delete) => self.reads.extend(previous_pairs(delete)),
+                TxnOp::Put(put) => {
+                    self.puts.push((put.key.clone(), (put.key.len() + put.value.len()) as u64));
+                }
+                TxnOp::Txn(inner) => self.add(inner),
+                TxnOp::Empty => {}
+            }
+            if let Some(key) = single_key_read(op) {
+                self.reads.push(RangeRequest { key: key.clone(), ..RangeRequest::default() });
+            }
         }
+    }
+
+    /// The bytes that the reads may return from the transaction's own puts, which no view has yet.
+    fn bytes_read_back(&mut self) -> u64 {
+        self.puts.sort_unstable();
+        // `before[n]` is the size of the first `n` puts.
+        let mut before = vec![0];
+        for (_, bytes) in &self.puts {
+            before.push(before[before.len() - 1] + bytes);
+        }
+        let read_back = |read: &RangeRequest| {
+            let from = self.puts.partition_point(|(key, _)| *key < read.key);
+            let to = self.puts.partition_point(|(key, _)| match &read.range_end[..] {
+                [] => *key <= read.key,
+                [0] => true,
+                end => &key[..] < end,
+            });
+            before[to].saturating_sub(before[from])
+        };
+        self.reads.iter().filter(|read| read.content != Content::CountOnly).map(read_back).sum()
     }
 }
 
@@ -281,14 +343,11 @@ impl Service {
         broad.in_pieces(self.answers_budget.share(), is_from_disk)
     }
 
-    /// Reserves memory for the results of these reads, or refuses them before any change. Also
+    /// Reserves memory for the results of a request's reads, or refuses them before any change. Also
     /// determines whether they, and the compared ranges, are too large for the event loop.
-    async fn reserve(
-        &self,
-        flow: Flow,
-        reads: Vec<RangeRequest>,
-        compared: &[RangeRequest],
-    ) -> Result<Reservation, Status> {
+    async fn reserve(&self, flow: Flow, mut footprint: Footprint) -> Result<Reservation, Status> {
+        let read_back = footprint.bytes_read_back();
+        let Footprint { reads, compared, .. } = footprint;
         let mut share = self.answers_budget.share();
         let size_in = |view: &View, reads: &[RangeRequest]| -> u64 {
             reads.iter().map(|range| view.range_bytes(range)).sum()
@@ -297,13 +356,13 @@ impl Service {
             let store = self.backend.store().read();
             let view = store.view();
             let keys: usize =
-                reads.iter().chain(compared).map(|range| view.breadth(range, BREADTH_MAX)).sum();
-            if keys < UNCOUNTED_KEYS {
+                reads.iter().chain(&compared).map(|range| view.breadth(range, BREADTH_MAX)).sum();
+            if keys < UNCOUNTED_KEYS && read_back <= NARROW_BYTES as u64 {
                 return Ok(Reservation { share, is_broad: false });
             }
             if keys < BREADTH_MAX { Some(size_in(view, &reads)) } else { None }
         };
-        let bytes = match narrow_bytes {
+        let stored_bytes = match narrow_bytes {
             Some(bytes) => bytes,
             // With this many keys, even measuring them takes too long for the event loop.
             None => {
@@ -312,6 +371,15 @@ impl Service {
                 run_long(move || size_in(&view, &reads)).await?
             }
         };
+        let bytes = stored_bytes + read_back;
+        let bytes_max = self.options.response_bytes_max() as u64;
+        if bytes > bytes_max {
+            let why = format!(
+                "synod: the request reads up to {bytes} bytes at once, and this member's memory \
+                 limit allows {bytes_max}; split the request"
+            );
+            return Err(Status::new(Code::ResourceExhausted, why));
+        }
         if bytes > TOGETHER_BYTES_MAX {
             return Err(status::answer_too_large());
         }
@@ -438,7 +506,7 @@ impl Service {
 
         // The transaction is large, or needs the disk. If it reads only single keys, it need not
         // wait behind large ranges.
-        let _turn = if reservation.is_some() {
+        let _turn = if covers_ranges(&txn) {
             Some(self.broad.acquire(who.client.txn_flow(&txn)).await)
         } else {
             None
@@ -464,26 +532,27 @@ impl Service {
             Op::DeleteRange(delete) => {
                 let flow = who.client.flow(&delete.key);
                 let reads = Vec::from_iter(previous_pairs(delete));
-                Box::pin(self.reserve(flow, reads, &[])).await.map(Some)
+                Box::pin(self.reserve(flow, Footprint { reads, ..Footprint::default() }))
+                    .await
+                    .map(Some)
             }
             _ => Ok(None),
         }
     }
 
     /// Reserves memory for the reads of a transaction. Returns `None` if it compares and returns
-    /// only single keys.
+    /// only a few single keys.
     async fn reserve_for_txn(
         &self,
         who: &Requester,
         txn: &Txn,
     ) -> Result<Option<Reservation>, Status> {
-        if !covers_ranges(txn) {
+        if !reads_many(txn) {
             return Ok(None);
         }
-        let mut reads = Vec::new();
-        let mut compared = Vec::new();
-        gather_reads(txn, &mut reads, &mut compared);
-        Box::pin(self.reserve(who.client.txn_flow(txn), reads, &compared)).await.map(Some)
+        let mut footprint = Footprint::default();
+        footprint.add(txn);
+        Box::pin(self.reserve(who.client.txn_flow(txn), footprint)).await.map(Some)
     }
 
     /// Checks that the protocol gives what a writing transaction needs.
@@ -552,7 +621,7 @@ fn read_chunk(
     pairs_max: usize,
 ) -> Result<(Payload, Option<RangeCursor>), OpError> {
     let mut pairs = BytesMut::new();
-    cursor.read(pairs_max, usize::MAX, &mut pairs)?;
+    cursor.read(pairs_max, CHUNK_BYTES_MAX, &mut pairs)?;
     if cursor.is_done() {
         return Ok((reply::range_chunk(header, pairs, Some(&cursor.summary())), None));
     }

@@ -13,8 +13,10 @@ use synod_kv::op::{Alarm, AlarmAction, AlarmKind, Op, OpReply};
 
 use super::caller::Requester;
 use super::{Service, decode};
+use crate::audit::AuditLine;
 use crate::backend::Image;
 use crate::background::{drop_later, run_long, run_upkeep};
+use crate::call::metadata::Metadata;
 use crate::call::payload::Payload;
 use crate::call::stream::{Inbox, Outbox};
 use crate::contract::{Call, Level};
@@ -258,10 +260,16 @@ impl Service {
     }
 
     /// Sends a snapshot of the state in pieces, padded to whole sectors, then its hash.
-    pub(super) async fn snapshot(&self, mut inbox: Inbox, outbox: Outbox) -> Result<(), Status> {
+    pub(super) async fn snapshot(
+        &self,
+        metadata: &Metadata,
+        mut inbox: Inbox,
+        outbox: Outbox,
+    ) -> Result<(), Status> {
         let body = inbox.first().await?;
         let _: pb::SnapshotRequest = decode(body)?;
         let Image { bytes, mut pieces } = self.backend.snapshot().await.map_err(Status::from)?;
+        AuditLine::new("snapshot download started").by_client(&metadata.origin).log();
         let padded = bytes.next_multiple_of(SECTOR_BYTES);
         let mut sender = SnapshotSender {
             outbox,

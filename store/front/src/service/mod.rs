@@ -77,6 +77,9 @@ const BROAD_MAX: usize = 2;
 /// their turn.
 const BUSY_CONNECTIONS_MAX: usize = 1;
 
+/// All watches together may take the memory limit divided by this.
+const WATCHES_SHARE: usize = 4;
+
 /// The services of one member.
 pub struct Service {
     backend: Arc<dyn Backend>,
@@ -84,6 +87,8 @@ pub struct Service {
     metrics: Arc<Metrics>,
     requests_budget: Arc<MemoryBudget>,
     answers_budget: Arc<MemoryBudget>,
+    /// The part of `requests_budget` for all watches, which last, and must leave room for requests.
+    watches_budget: Arc<MemoryBudget>,
     /// The reads in flight.
     reads: ReadAdmission,
     /// The turns of HTTP/2 connections that have used up their share of the event loop.
@@ -128,6 +133,9 @@ impl Service {
         crate::background::prepare();
         let gateway_calls = (options.gateway_calls_max as usize).min(Semaphore::MAX_PERMITS);
         let auth_switch = backend.store().read().auth_switch();
+        backend.store().write().hub().limit_batches(options.response_bytes_max());
+        let requests_budget = Arc::new(MemoryBudget::new(REQUESTS_BYTES_MAX));
+        let watches_budget = requests_budget.part_up_to(options.memory_bytes / WATCHES_SHARE);
         let service = Arc::new(Service {
             backend,
             auth_switch,
@@ -135,7 +143,8 @@ impl Service {
             gateway: Arc::new(Semaphore::new(gateway_calls)),
             options,
             metrics,
-            requests_budget: Arc::new(MemoryBudget::new(REQUESTS_BYTES_MAX)),
+            requests_budget,
+            watches_budget,
             answers_budget: Arc::new(MemoryBudget::new(ANSWERS_BYTES_MAX)),
             reads: ReadAdmission::default(),
             busy_connections: Turns::new(BUSY_CONNECTIONS_MAX),
@@ -260,6 +269,7 @@ impl Service {
         if !matches!(method, Method::Status | Method::HealthCheck | Method::Clients) {
             self.refuse_learner()?;
         }
+        let origin = &metadata.origin;
         match method {
             Method::Compact => self.compact(who, body).await,
             Method::LeaseGrant => self.lease_grant(who, body).await,
@@ -279,28 +289,28 @@ impl Service {
             Method::MoveLeader => self.move_leader(body).await,
             Method::Downgrade => self.downgrade(body),
             Method::MemberList => self.member_list(body).await,
-            Method::MemberAdd => self.member_add(body).await,
-            Method::MemberRemove => self.member_remove(body).await,
-            Method::MemberUpdate => self.member_update(body).await,
-            Method::MemberPromote => self.member_promote(body).await,
-            Method::AuthEnable => self.auth_enable(who, body).await,
+            Method::MemberAdd => self.member_add(origin, body).await,
+            Method::MemberRemove => self.member_remove(origin, body).await,
+            Method::MemberUpdate => self.member_update(origin, body).await,
+            Method::MemberPromote => self.member_promote(origin, body).await,
+            Method::AuthEnable => self.auth_enable(who, origin, body).await,
             Method::AuthDisable if self.options.auth.is_required => Err(status::auth_required()),
-            Method::AuthDisable => self.auth_disable(who, body).await,
+            Method::AuthDisable => self.auth_disable(who, origin, body).await,
             Method::AuthStatus => self.auth_status(body).await,
             Method::Authenticate => self.authenticate(body).await,
-            Method::UserAdd => self.user_add(who, body).await,
+            Method::UserAdd => self.user_add(who, origin, body).await,
             Method::UserGet => self.user_get(who, body).await,
             Method::UserList => self.user_list(who, body).await,
-            Method::UserDelete => self.user_delete(who, body).await,
-            Method::UserChangePassword => self.user_change_password(who, body).await,
-            Method::UserGrantRole => self.user_grant_role(who, body).await,
-            Method::UserRevokeRole => self.user_revoke_role(who, body).await,
-            Method::RoleAdd => self.role_add(who, body).await,
+            Method::UserDelete => self.user_delete(who, origin, body).await,
+            Method::UserChangePassword => self.user_change_password(who, origin, body).await,
+            Method::UserGrantRole => self.user_grant_role(who, origin, body).await,
+            Method::UserRevokeRole => self.user_revoke_role(who, origin, body).await,
+            Method::RoleAdd => self.role_add(who, origin, body).await,
             Method::RoleGet => self.role_get(who, body).await,
             Method::RoleList => self.role_list(who, body).await,
-            Method::RoleDelete => self.role_delete(who, body).await,
-            Method::RoleGrantPermission => self.role_grant_permission(who, body).await,
-            Method::RoleRevokePermission => self.role_revoke_permission(who, body).await,
+            Method::RoleDelete => self.role_delete(who, origin, body).await,
+            Method::RoleGrantPermission => self.role_grant_permission(who, origin, body).await,
+            Method::RoleRevokePermission => self.role_revoke_permission(who, origin, body).await,
             Method::Lock => self.lock(who, metadata, body).await,
             Method::Unlock => self.unlock(who, body).await,
             Method::Campaign => self.campaign(who, metadata, body).await,
@@ -336,7 +346,9 @@ impl Service {
             Method::RangeStream => {
                 Box::pin(async move { service.range_stream(&metadata, inbox, outbox).await })
             }
-            Method::Snapshot => Box::pin(async move { service.snapshot(inbox, outbox).await }),
+            Method::Snapshot => {
+                Box::pin(async move { service.snapshot(&metadata, inbox, outbox).await })
+            }
             Method::Observe => {
                 Box::pin(async move { service.observe(&metadata, inbox, outbox).await })
             }

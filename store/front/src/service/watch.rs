@@ -22,6 +22,7 @@ use synod_kv::watch::{
 use super::caller::Requester;
 use super::{Service, decode};
 use crate::backend::{HubStream, awaits_values};
+use crate::call::budget::Share;
 use crate::call::completions::ConnectionCall;
 use crate::call::metadata::Metadata;
 use crate::call::payload::{Framed, Payload};
@@ -97,8 +98,9 @@ impl Service {
         call: ConnectionCall,
     ) -> Result<(), Status> {
         let waker = self.backend.wakers().register_connection(stream, call);
+        let mut share = self.watches_budget.share();
         while let Some(body) = inbox.next().await? {
-            self.handle_watch_request(metadata, stream, decode(body)?).await?;
+            self.handle_watch_request(metadata, stream, &mut share, decode(body)?).await?;
             // The node wakes streams only for events, but the request may have queued a reply.
             self.backend.wakers().wake([stream]);
             while !self.has_room_for_replies(stream) {
@@ -118,6 +120,7 @@ impl Service {
         outbox: Outbox,
     ) -> Result<(), Status> {
         let waker = self.backend.wakers().register(stream);
+        let mut share = self.watches_budget.share();
         // Whether the client may send further requests.
         let mut is_inbox_open = true;
         loop {
@@ -146,7 +149,9 @@ impl Service {
                 }
             };
             match request? {
-                Some(body) => self.handle_watch_request(metadata, stream, decode(body)?).await?,
+                Some(body) => {
+                    self.handle_watch_request(metadata, stream, &mut share, decode(body)?).await?
+                }
                 None => is_inbox_open = false,
             }
         }
@@ -208,10 +213,12 @@ impl Service {
     }
 
     /// Passes a client's request to the hub. The hub queues the reply in order with the events.
+    /// `share` counts the memory of the stream's watches.
     async fn handle_watch_request(
         &self,
         metadata: &Metadata,
         stream: StreamId,
+        share: &mut Share,
         request: pb::WatchRequest,
     ) -> Result<(), Status> {
         if let Some(RequestUnion::CreateRequest(create)) = &request.request_union {
@@ -233,7 +240,11 @@ impl Service {
                 let checked = who.and_then(|who| {
                     who.check(&store, |auth, caller| auth.watch(caller, &request)).map(|()| who)
                 });
+                let bytes = store.hub().watcher_bytes(stream) + request.memory_bytes();
                 match checked {
+                    Ok(_) if share.set(bytes).is_err() => {
+                        store.hub().refuse(stream, WatchRefusal::OverBudget)
+                    }
                     Ok(who) => store.hub().create_for(who.owner().as_ref(), stream, &request),
                     // As in etcd, only this watch is refused, and the stream stays open.
                     Err(reason) => store.hub().refuse(stream, reason),
@@ -246,7 +257,8 @@ impl Service {
             // An empty request is ignored, as in etcd.
             None => {}
         }
-        Ok(())
+        // This gives back the memory of watches that have ended, or were not created.
+        share.set(store.hub().watcher_bytes(stream))
     }
 
     /// Encodes one response, in fragments if it is large and the client supports them.
@@ -274,6 +286,13 @@ impl Service {
             // Applied writes were rolled back, so events that this watch has sent may be invalid.
             WatchOutput::TakenBack { watch_id, revision } => {
                 (revision, Watched { reason: TAKEN_BACK.to_owned(), ..canceled(watch_id) })
+            }
+            WatchOutput::TooLarge { watch_id, revision } => {
+                let reason = format!(
+                    "synod: the events of revision {revision} are too large for this member's \
+                     memory limit: read again, then watch from the revision of that read"
+                );
+                (revision, Watched { reason, ..canceled(watch_id) })
             }
             WatchOutput::Revoked { watch_id, revision, reason } => {
                 let reason = Status::from(reason).to_string();

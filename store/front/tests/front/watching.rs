@@ -222,6 +222,30 @@ async fn idle_watches_get_progress() {
     }
 }
 
+/// Watches share a quarter of the memory limit. One beyond it is refused alone, and a canceled watch
+/// makes room.
+#[tokio::test]
+async fn the_keys_of_watches_count_towards_the_memory_budget() {
+    let options = synod_front::service::Options { memory_bytes: 1_000_000, ..Default::default() };
+    let served = Served::with(options, synod_front::http::Access::new(vec![], vec![])).await;
+    let grpc = Grpc::connect(served.address).await;
+    let long = create_with(|create| create.key = "k".repeat(100_000).into());
+    let mut first = grpc.open(Method::Watch.path(), &[]).await;
+    let mut second = grpc.open(Method::Watch.path(), &[]).await;
+    for watch in [&mut first, &mut second] {
+        watch.say(&long);
+        assert!(!next(watch).await.canceled);
+    }
+    second.say(&long);
+    let refusal = next(&mut second).await;
+    assert!(refusal.canceled && refusal.cancel_reason.contains("too many watches"), "{refusal:?}");
+
+    first.say(&cancel(0));
+    assert!(next(&mut first).await.canceled);
+    second.say(&long);
+    assert!(!next(&mut second).await.canceled);
+}
+
 /// A client that stops reading is sent only what its window allows; other streams, and writes, are
 /// not affected.
 #[tokio::test]

@@ -144,6 +144,19 @@ impl Hub {
             if shared.next > reached {
                 continue;
             }
+            if shared.batcher.len() > self.batch_bytes_max {
+                for id in shared.watchers {
+                    // The watcher may have been canceled while the pass was suspended.
+                    if self.watchers.contains_key(id) {
+                        let revision = reached;
+                        self.cancel_with(id, |watch_id| WatchOutput::TooLarge {
+                            watch_id,
+                            revision,
+                        });
+                    }
+                }
+                continue;
+            }
             let next = reached + 1;
             mutant!(WatchTellsTwice => let next = repeating_next(view, shared.next, reached));
             mutant!(WatchSkips => let next = next + i64::from(reached < view.revision));
@@ -274,8 +287,12 @@ impl Hub {
                 return;
             }
             for shared in of_group.iter_mut().filter(|shared| shared.next <= main) {
-                let before = if key.prev_kv { view.before(record, pass.compacted) } else { None };
                 let length = shared.batcher.len();
+                // `deliver` cancels the watchers of this batch.
+                if length > self.batch_bytes_max {
+                    continue;
+                }
+                let before = if key.prev_kv { view.before(record, pass.compacted) } else { None };
                 shared.batcher.push(&view.arena, record, before);
                 added += shared.batcher.len() - length;
             }

@@ -56,7 +56,6 @@ pub use stream::{
 };
 
 use crate::arena::Record;
-use crate::error::OpError;
 use crate::mutants::Mutant;
 use crate::mvcc::Change;
 use crate::tombstones::DELETED_AT_ONCE_MAX;
@@ -65,6 +64,9 @@ use crate::view::{COMPACTED_NEVER, REVISION_FIRST, View};
 /// The bytes of events that wait on all streams together; shared bytes count for each stream.
 /// Beyond it, only streams with an empty queue get more; the others catch up later.
 pub const WATCH_TOTAL_BYTES_MAX: usize = 256 << 20;
+
+/// The memory of a watcher without its keys, roughly.
+const WATCHER_BYTES: usize = 256;
 
 /// A request to create a watcher.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -79,6 +81,14 @@ pub struct WatchRequest {
     pub watch_id: i64,
     /// The options.
     pub flags: WatchFlags,
+}
+
+impl WatchRequest {
+    /// An estimate of the memory that the watcher takes, in bytes.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        WATCHER_BYTES + self.key.len() + self.range_end.len()
+    }
 }
 
 /// The options of a watcher.
@@ -132,6 +142,8 @@ struct Watcher {
     /// The ID by which the client knows the watcher; unique only within the stream.
     watch_id: i64,
     group: GroupId,
+    /// See [`WatchRequest::memory_bytes`].
+    memory_bytes: u32,
     state: WatcherState,
     /// The first revision that has not been queued. While the watcher is synced, only its own
     /// events advance this, so it may be far below the store's revision.
@@ -183,6 +195,8 @@ pub struct Hub {
     concerned: Vec<(GroupId, usize)>,
     /// The maximum size of a stream's queue.
     queue_bytes_max: usize,
+    /// See [`Hub::limit_batches`].
+    batch_bytes_max: usize,
     owners: owners::Owners,
     hold: hold::Hold,
     /// A pass that has stopped within a large revision.
@@ -208,6 +222,7 @@ impl Default for Hub {
             next_group: 0,
             concerned: Vec::new(),
             queue_bytes_max: WATCH_QUEUE_BYTES_MAX,
+            batch_bytes_max: usize::MAX,
             owners: owners::Owners::default(),
             hold: hold::Hold::default(),
             suspended: None,
@@ -236,6 +251,12 @@ impl Hub {
         for (_, watcher) in closed.watchers {
             self.remove_watcher(watcher);
         }
+    }
+
+    /// The sum of [`WatchRequest::memory_bytes`] over the watchers of a stream.
+    #[must_use]
+    pub fn watcher_bytes(&self, stream: StreamId) -> usize {
+        self.streams.get(stream).map_or(0, |open| open.watcher_bytes)
     }
 
     /// Creates a watcher; the reply is queued on the stream.
@@ -278,8 +299,8 @@ impl Hub {
 
     /// Queues the refusal of a watcher that the server has rejected itself, as for a missing
     /// permission.
-    pub fn refuse(&mut self, stream: StreamId, reason: OpError) {
-        let reason = WatchRefusal::Denied(reason);
+    pub fn refuse(&mut self, stream: StreamId, reason: impl Into<WatchRefusal>) {
+        let reason = reason.into();
         self.queue_reply(stream, WatchOutput::Refused { revision: self.revision, reason });
     }
 
@@ -303,6 +324,7 @@ impl Hub {
             stream,
             watch_id,
             group,
+            memory_bytes: request.memory_bytes() as u32,
             state: WatcherState::Lagging,
             next,
             flags: request.flags,
@@ -312,7 +334,9 @@ impl Hub {
         let id = self.watchers.insert(watcher);
         self.owners.note(id);
         self.groups.get_mut(&group).expect("it was just looked up").watchers += 1;
-        self.streams.get_mut(stream).expect("the caller has it").watchers.insert(watch_id, id);
+        let open = self.streams.get_mut(stream).expect("the caller has it");
+        open.watchers.insert(watch_id, id);
+        open.watcher_bytes += request.memory_bytes();
         if next > self.revision {
             self.sync(id);
         } else {
@@ -423,6 +447,12 @@ impl Hub {
         self.queue_bytes_max = bytes_max.min(WATCH_QUEUE_BYTES_MAX);
     }
 
+    /// Limits the bytes of events that are encoded together. The events of one revision cannot be
+    /// split, so a watcher that would get more of them is canceled.
+    pub fn limit_batches(&mut self, bytes_max: usize) {
+        self.batch_bytes_max = bytes_max;
+    }
+
     /// The streams that got a message since they were last empty, each reported once.
     pub fn take_ready(&mut self) -> Vec<StreamId> {
         let mut ready = std::mem::take(&mut self.ready);
@@ -527,6 +557,9 @@ impl Hub {
         self.unsync(id);
         let Some(watcher) = self.watchers.remove(id) else { return };
         self.owners.remove_watcher(id);
+        if let Some(stream) = self.streams.get_mut(watcher.stream) {
+            stream.watcher_bytes -= watcher.memory_bytes as usize;
+        }
         match watcher.state {
             WatcherState::Synced(_) => {}
             WatcherState::Lagging => {
@@ -558,6 +591,7 @@ impl Hub {
             let key = view.arena.record(change.at).key();
             self.spans.matching(key, |group| concerned.push((group, position)));
         }
+        let mut too_large = Vec::new();
         // By group, and within a group in the order of the changes.
         concerned.sort_unstable();
         for of_group in concerned.chunk_by(|a, b| a.0 == b.0) {
@@ -575,6 +609,16 @@ impl Hub {
                 let before =
                     if group.key.prev_kv { previous_pair(view, change, &record) } else { None };
                 batcher.push(&view.arena, &record, before);
+                if batcher.len() > self.batch_bytes_max {
+                    break;
+                }
+            }
+            if batcher.len() > self.batch_bytes_max {
+                let mut watchers = group.synced.clone();
+                // A watcher that starts in the future does not get this revision.
+                watchers.retain(|id| self.watchers[*id].next <= view.revision);
+                too_large.extend(watchers);
+                continue;
             }
             // As in etcd, there is no response if the filters drop all events.
             if !batcher.is_empty() {
@@ -583,6 +627,10 @@ impl Hub {
         }
         concerned.clear();
         self.concerned = concerned;
+        let revision = view.revision;
+        for id in too_large {
+            self.cancel_with(id, |watch_id| WatchOutput::TooLarge { watch_id, revision });
+        }
     }
 
     /// Queues the batch of one write for a group's synced watchers, and parks those without room.

@@ -31,6 +31,17 @@ pub enum WatchRefusal {
     /// The client may not read these keys.
     #[error("{0}")]
     Denied(OpError),
+    /// The server has no memory for further watchers.
+    #[error(
+        "synod: too many watches, or their keys are too long: this member has no memory for more"
+    )]
+    OverBudget,
+}
+
+impl From<OpError> for WatchRefusal {
+    fn from(error: OpError) -> WatchRefusal {
+        WatchRefusal::Denied(error)
+    }
 }
 
 /// A message for the server to send on a stream, as one response unless it is split into fragments.
@@ -82,6 +93,14 @@ pub enum WatchOutput {
         /// The watcher's ID.
         watch_id: i64,
         /// For the response header: the revision after the rollback.
+        revision: i64,
+    },
+    /// The watcher was canceled because the events of one revision exceed the limit of
+    /// [`Hub::limit_batches`](super::Hub::limit_batches).
+    TooLarge {
+        /// The watcher's ID.
+        watch_id: i64,
+        /// The last revision of the events that were not sent.
         revision: i64,
     },
     /// The watcher is gone, because its owner may not see these keys any more, or a value cannot be
@@ -153,6 +172,8 @@ pub(super) struct Stream {
     pub(super) announced: bool,
     /// The watchers, by the IDs that the client knows.
     pub(super) watchers: BTreeMap<i64, WatcherId>,
+    /// The memory of the watchers, in bytes.
+    pub(super) watcher_bytes: usize,
     /// Lagging watchers that wait until the queue has room.
     pub(super) parked: Vec<WatcherId>,
     /// Where the search for a free watcher ID continues.

@@ -272,6 +272,7 @@ impl Stream {
             }
             WatchOutput::Canceled { watch_id, .. }
             | WatchOutput::TakenBack { watch_id, .. }
+            | WatchOutput::TooLarge { watch_id, .. }
             | WatchOutput::Revoked { watch_id, .. } => {
                 assert!(self.watchers.remove(&watch_id).is_some(), "{context}");
             }

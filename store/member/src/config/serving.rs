@@ -10,6 +10,7 @@ use synod_front::values::{Address, ConfigError};
 
 use super::auth;
 use super::values::{Values, one_of};
+use crate::memory;
 
 /// The largest `--max-request-bytes`: the request must fit into a message to a peer.
 const REQUEST_BYTES_MAX: i64 = 64 << 20;
@@ -61,6 +62,7 @@ impl Serving {
             learners_max: values.integer("max-learners", 0, 31)? as usize,
             is_read_replica: values.boolean("read-replica")?,
             strict_reconfig: values.boolean("strict-reconfig-check")?,
+            memory_bytes: memory::limit().map_or(usize::MAX, |bytes| bytes as usize),
             progress_interval,
             election_timeout,
             ..service::Options::default()

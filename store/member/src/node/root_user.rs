@@ -5,8 +5,10 @@
 //! carry no user, so the store refuses them once authentication is enabled: a member that lags
 //! behind cannot reset a password that has been changed since.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use synod_front::audit::AuditLine;
 use synod_front::auth;
 use synod_front::backend::Backend;
 use synod_front::status::Status;
@@ -19,6 +21,9 @@ use crate::config::RootPassword;
 
 /// The pause after a failed attempt.
 const RETRY: Duration = Duration::from_secs(1);
+
+/// How often the member checks that authentication is still enabled.
+const CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// Returns once authentication is enabled in this member's store. Enabling it needs a quorum.
 pub(crate) async fn ensure_authentication(node: &Handle, password: &RootPassword, cost: u32) {
@@ -35,6 +40,25 @@ pub(crate) async fn ensure_authentication(node: &Handle, password: &RootPassword
             tracing::warn!(error = %status.message, "cannot enable authentication yet; clients wait");
         }
         tokio::time::sleep(RETRY).await;
+    }
+}
+
+/// Warns whenever authentication is disabled, which a member without a root password allows. It never
+/// returns.
+pub(crate) async fn warn_when_disabled(node: &Handle) {
+    let is_enabled = node.store().read().auth_switch();
+    let mut was_enabled = true;
+    loop {
+        tokio::time::sleep(CHECK_EVERY).await;
+        let is_enabled = is_enabled.load(Ordering::Relaxed);
+        if was_enabled && !is_enabled {
+            tracing::warn!(
+                "authentication was disabled through a member without a root password, so this \
+                 member serves everybody; run `synod auth enable`, and give every member the root \
+                 password"
+            );
+        }
+        was_enabled = is_enabled;
     }
 }
 
@@ -64,7 +88,12 @@ async fn enable(node: &Handle, password: &RootPassword, cost: u32) -> Result<(),
 
 /// Proposes one step. It is no error if another member has taken that step already.
 async fn propose(node: &Handle, change: AuthOp) -> Result<(), Status> {
-    match node.propose(Op::Auth(change)).await?.result {
+    let line = AuditLine::of_auth(&change).by_flag("--root-password");
+    let result = node.propose(Op::Auth(change)).await?.result;
+    if result.is_ok() {
+        line.log();
+    }
+    match result {
         Ok(_) | Err(OpError::UserExists | OpError::RoleExists) => Ok(()),
         Err(error) => Err(error.into()),
     }

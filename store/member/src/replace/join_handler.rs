@@ -8,6 +8,7 @@ use sha2::{Digest, Sha256};
 use synod::joining::admission;
 use synod::joining::remote::{self, RequestError};
 use synod_core::NodeId;
+use synod_front::audit::AuditLine;
 use synod_net::PeerSecurity;
 use synod_node::{MemberReply, MemberRequest};
 
@@ -79,6 +80,11 @@ impl JoinHandler {
         if !is_own && !self.membership.was_founded_with(&token) {
             return Err(RequestError::WrongToken);
         }
-        admission::decide(node.engine(), request, &self.security).await
+        let reply = admission::decide(node.engine(), request.clone(), &self.security).await?;
+        // The request is repeated until it gets this reply.
+        if let (MemberRequest::Scale(urls), MemberReply::Changed) = (&request, &reply) {
+            AuditLine::new("members scaled").with_peer_urls(urls).by_peer().log();
+        }
+        Ok(reply)
     }
 }

@@ -163,6 +163,10 @@ impl<B: Backend> ProxySession<B> {
                 WatchOutput::Compacted { watch_id, compact_revision } => {
                     items.push(Item::Compacted { watch: watch_id, revision: compact_revision });
                 }
+                // The proxy knows no other end of a watch, and its client recovers in the same way.
+                WatchOutput::TooLarge { watch_id, revision } => {
+                    items.push(Item::Compacted { watch: watch_id, revision: revision + 1 });
+                }
                 WatchOutput::Progress { revision, .. } => items.push(Item::Progress(revision)),
                 WatchOutput::Events { watch_id, batches, .. } => {
                     for batch in &batches {

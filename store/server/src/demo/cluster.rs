@@ -296,6 +296,7 @@ impl Cluster {
             keys: self.settings[0].protocol_flags.text("pbft-peers-keys").into(),
             listen: vec![Address::parse("proxy", &url(self.ports.proxy))?],
             clients_tls: None,
+            access: self.settings[0].serving.access.clone(),
             patience: Duration::from_secs(8),
             retry: Duration::from_millis(500),
             interceptor: Some(self.hook(PROXY_NAME.to_owned(), None)),

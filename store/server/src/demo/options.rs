@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use clap::{Arg, ArgMatches, Args, FromArgMatches};
+use synod_front::http::Access;
 use synod_member::config::{Settings, Values};
 use synod_member::protocol::{self, PROTOCOLS, ServedProtocol};
 
@@ -214,6 +215,8 @@ impl Options {
         // `synod demo stop` should look like a crash to the peers, and after Ctrl-C no peer is left
         // to take over.
         settings.stops_abruptly = true;
+        // The demo runs beside a browser, in which any site's page can send requests to loopback.
+        settings.serving.access = Access::for_local_pages(ports.dashboard);
         Ok(settings)
     }
 }
