@@ -252,7 +252,7 @@ impl Stream {
                     }
                     WatchRefusal::DuplicateId => request.watch_id != 0,
                     // No user is logged in here.
-                    WatchRefusal::Denied(_) => false,
+                    WatchRefusal::Denied(_) | WatchRefusal::OverBudget => false,
                 };
                 assert!(justified, "{context}: {reason:?} {request:?}");
             }
