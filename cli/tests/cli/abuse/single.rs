@@ -106,6 +106,17 @@ fn no_request_exceeds_a_small_memory_limit() {
     let allowed = txn(vec![get; 15]).expect("it fits");
     assert_eq!(allowed["responses"].as_array().map(Vec::len), Some(15));
 
+    // Each of these watches needs its own copy of the first put, and gets it.
+    let of_first_put = |end: usize| {
+        let range_end = base64(format!("0/{end}"));
+        let create = json!({ "key": base64("0"), "range_end": range_end, "start_revision": 2 });
+        json!({ "create_request": create }).to_string()
+    };
+    let requests: String = (0..250).map(of_first_put).collect();
+    let responses = member.http().stream("/v3/watch", requests).expect("a stream").body;
+    let lines = responses.lines().map(|line| line.expect("a line"));
+    assert_eq!(lines.filter(|line| line.len() > MEGABYTE).take(30).count(), 30);
+
     // A small deletion has large events, for a watch that exists and for one that starts later.
     let all = json!({ "key": base64("0"), "range_end": base64(":") });
     let mut watch = json!({ "key": all["key"], "range_end": all["range_end"], "prev_kv": true });

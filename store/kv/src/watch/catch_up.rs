@@ -39,6 +39,9 @@ struct SharedBatch {
     next: i64,
     batcher: Batcher,
     watchers: Vec<WatcherId>,
+    /// Whether this is the batch of the watcher that lags most. It is never postponed, so that every
+    /// pass makes progress.
+    is_first: bool,
 }
 
 /// The watchers of a pass, by group.
@@ -52,6 +55,8 @@ pub(super) struct Pass {
     from: i64,
     /// The compacted revision as the watchers of the pass see it; see `compacted_for`.
     compacted: i64,
+    /// The bytes of events in all batches.
+    bytes: usize,
     /// Where a suspended pass continues. No record moves meanwhile: see [`Hub::pins_history`].
     resume_at: Option<HistoryPosition>,
 }
@@ -116,6 +121,7 @@ impl Hub {
                     batches: self.choose_watchers(view, (from, first)),
                     from,
                     compacted,
+                    bytes: 0,
                     resume_at: None,
                 }
             }
@@ -211,6 +217,7 @@ impl Hub {
                     next: *next,
                     batcher: Batcher::default(),
                     watchers: vec![*id],
+                    is_first: *id == first.1,
                 }),
             }
         }
@@ -286,6 +293,13 @@ impl Hub {
             if !key.wants(record.tombstone) {
                 return;
             }
+            // Each batch has its own copy of an event, so a thousand of them may not fit into the
+            // memory. The watchers of a postponed batch still lag, and a later pass serves them.
+            if pass.bytes > self.batch_bytes_max {
+                for postponed in of_group.extract_if(.., |shared| !shared.is_first) {
+                    pass.bytes -= postponed.batcher.len();
+                }
+            }
             for shared in of_group.iter_mut().filter(|shared| shared.next <= main) {
                 let length = shared.batcher.len();
                 // `deliver` cancels the watchers of this batch.
@@ -295,6 +309,7 @@ impl Hub {
                 let before = if key.prev_kv { view.before(record, pass.compacted) } else { None };
                 shared.batcher.push(&view.arena, record, before);
                 added += shared.batcher.len() - length;
+                pass.bytes += shared.batcher.len() - length;
             }
         });
         added

@@ -503,6 +503,38 @@ fn a_rewind_ends_all_watches() {
     );
 }
 
+/// Under a limit for batches, lagging watchers take turns and miss nothing. Only a watcher whose own
+/// events of one revision exceed it is canceled, whether it is synced or lags.
+#[test]
+fn batches_are_limited() {
+    let mut store = Store::new();
+    store.hub().limit_batches(1000);
+    let long = |key: &'static str| Put { value: vec![b'x'; 600].into(), ..put(key, "") };
+    done(&mut store, Op::Put(long("a")));
+    let stream = store.hub().open_stream();
+    let up_to = |end: String, start_revision| WatchRequest {
+        key: "a".into(),
+        range_end: end.into(),
+        start_revision,
+        ..WatchRequest::default()
+    };
+    for end in 0..20 {
+        store.hub().create(stream, &up_to(format!("a{end}"), 2));
+    }
+    assert_eq!(count_events(&heard(&mut store, stream)), 20);
+
+    store.hub().create(stream, &up_to("z".to_owned(), 0));
+    store.hub().create(stream, &up_to("z".to_owned(), 99));
+    let success = vec![TxnOp::Put(long("a")), TxnOp::Put(long("b"))];
+    done(&mut store, Op::Txn(Txn { success, ..Txn::default() }));
+    store.hub().create(stream, &up_to("y".to_owned(), 3));
+    let mut said = heard(&mut store, stream);
+    assert_eq!(count_events(&said), 20);
+    said.retain(|output| matches!(output, WatchOutput::TooLarge { .. }));
+    assert_eq!(said, [20, 22].map(|watch_id| WatchOutput::TooLarge { watch_id, revision: 3 }));
+    assert_eq!(store.watch_census().watchers, 21);
+}
+
 /// A watch from below the compacted revision is created and then canceled with that revision; one
 /// from exactly there gets the deletion at that revision, whether or not memory has been freed.
 #[test]
