@@ -513,6 +513,9 @@ async fn become_ready(
             // The receiver may be gone.
             let _ = sender.send(());
         }
+        if settings.root_password.is_some() {
+            root_user::warn_when_disabled(node).await;
+        }
     }
     std::future::pending().await
 }

@@ -252,7 +252,7 @@ impl Stream {
                     }
                     WatchRefusal::DuplicateId => request.watch_id != 0,
                     // No user is logged in here.
-                    WatchRefusal::Denied(_) => false,
+                    WatchRefusal::Denied(_) | WatchRefusal::OverBudget => false,
                 };
                 assert!(justified, "{context}: {reason:?} {request:?}");
             }
@@ -272,6 +272,7 @@ impl Stream {
             }
             WatchOutput::Canceled { watch_id, .. }
             | WatchOutput::TakenBack { watch_id, .. }
+            | WatchOutput::TooLarge { watch_id, .. }
             | WatchOutput::Revoked { watch_id, .. } => {
                 assert!(self.watchers.remove(&watch_id).is_some(), "{context}");
             }
