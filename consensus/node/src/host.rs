@@ -10,7 +10,9 @@ use synod_core::{
 use synod_replica::{Io, TransferId};
 
 use crate::run_files::RunWrite;
-use crate::{Envelope, Failure, KnownPeers, MachineProgress, MemberReply, WitnessRequest};
+use crate::{
+    Envelope, Failure, KnownPeers, MachineBacklog, MachineProgress, MemberReply, WitnessRequest,
+};
 
 /// The environment of a node. No call blocks or fails.
 pub trait Host<M: Machine>: Io<M> + Callers<Reply = M::Reply> {
@@ -82,10 +84,34 @@ pub trait Application: Machine {
         None
     }
 
+    /// The work that such a state machine has yet to do.
+    #[doc(hidden)]
+    fn backlog(&self) -> MachineBacklog {
+        MachineBacklog::default()
+    }
+
+    /// What this member must do before it publishes its attributes. `_founder` is the member that
+    /// may store the first state now.
+    #[doc(hidden)]
+    fn founding_step(&self, _founder: Option<NodeId>) -> FoundingStep {
+        FoundingStep::Publish
+    }
+
     /// Encodes the command with which this member publishes its own attributes.
     fn publication(&self, me: NodeId, attributes: MemberAttributes) -> Bytes {
         Self::State::encode(NodeCommand::Publish(me, attributes))
     }
+}
+
+/// The next step of a member whose state machine gets its first state from the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum FoundingStep {
+    /// Another member stores the first state.
+    Wait,
+    /// This command, with a part of the first state, must be committed first.
+    Propose(Bytes),
+    /// The member may publish its attributes.
+    Publish,
 }
 
 /// An event for metrics, traces and oracles.

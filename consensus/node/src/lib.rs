@@ -55,6 +55,7 @@ mod history;
 mod host;
 mod leases;
 mod liveness;
+pub mod machine_mutants;
 mod machine_watch;
 mod message;
 pub mod mutants;
@@ -87,8 +88,8 @@ pub use claim::{Claim, Credentials, name_digest};
 pub use exchanges::ExchangeCounts;
 pub use failure::{Cause, Exclusion, Failure, Stop};
 pub use forced::ForcedRecovery;
-pub use host::{Application, Callers, DiskEvent, Host, Report};
-pub use machine_watch::MachineProgress;
+pub use host::{Application, Callers, DiskEvent, FoundingStep, Host, Report};
+pub use machine_watch::{MachineBacklog, MachineProgress};
 pub use message::{
     Applicant, Decline, Edit, Envelope, Guard, MemberChange, MemberReply, MemberRequest,
 };

@@ -5,16 +5,25 @@
 //! such a member is lost with it. Each member therefore reports its progress to the voters, once in
 //! a heartbeat interval, and membership changes wait for these reports.
 //!
+//! The reports also decide [who leads](crate::placement). A state machine is measured against the
+//! *front*, the highest index that any voter has applied, and not against the commit index. So
+//! members that are equally slow are not behind.
+//!
 //! The store's state machine keeps step with the log, so its members send no reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::BytesMut;
 use synod_core::wire::{Reader, put_u64};
-use synod_core::{NodeId, Time, Wire, WireError};
+use synod_core::{NodeId, Time, Wire, WireError, mutant};
 
 use crate::Settings;
+use crate::machine_mutants::Mutant;
 use crate::roster::Roster;
+
+/// How many election timeouts a library leader's state machine may be behind that of another
+/// voter; the leader then hands over.
+const LEADER_LAG_ELECTIONS_MAX: u32 = 6;
 
 /// The progress of a state machine that runs behind the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,6 +52,15 @@ impl Wire for MachineProgress {
     }
 }
 
+/// The work that this member's state machine has yet to do. It is not reported to peers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MachineBacklog {
+    /// The last index of the batch that the state machine has begun last.
+    pub batch_end: u64,
+    /// Whether so many commands wait that the member will soon have to ignore its peers.
+    pub is_nearly_full: bool,
+}
+
 /// What a state machine must show to count as caught up: the index `applied`, in a report that has
 /// arrived at `since` or later. An earlier report may be from a process that has stopped.
 #[derive(Clone, Copy)]
@@ -56,6 +74,9 @@ pub(crate) struct MachineGoal {
 pub(crate) struct MachineWatch {
     /// This member's progress; `None` if its state machine keeps step with the log.
     own: Option<MachineProgress>,
+    backlog: MachineBacklog,
+    /// The front at each of this member's recent reports, the oldest first.
+    fronts: VecDeque<(Time, u64)>,
     /// Each peer's last report, with the time of its arrival.
     reports: BTreeMap<NodeId, (Time, MachineProgress)>,
     /// When this member's next report is due.
@@ -68,8 +89,9 @@ fn announces_reports(roster: &Roster, id: NodeId) -> bool {
 }
 
 impl MachineWatch {
-    pub(crate) fn set_own(&mut self, progress: Option<MachineProgress>) {
+    pub(crate) fn set_own(&mut self, progress: Option<MachineProgress>, backlog: MachineBacklog) {
         self.own = progress;
+        self.backlog = backlog;
     }
 
     /// Whether this member's state machine is installing a snapshot.
@@ -100,11 +122,101 @@ impl MachineWatch {
         self.report_at = now + settings.heartbeat;
         self.reports.retain(|id, _| roster.is_member(*id));
         let Some(own) = self.own else { return Vec::new() };
+        self.record_front(now, me, roster, settings);
         // An older release would log each report as a message that it cannot decode.
         let is_receiver =
             |id| id != me && roster.is_connected(now, id) && announces_reports(roster, id);
         let voters = roster.latest().voters.iter();
         voters.filter(|id| is_receiver(**id)).map(|id| (*id, own)).collect()
+    }
+
+    /// Records the present front, and forgets the fronts that no rule needs any more.
+    fn record_front(&mut self, now: Time, me: NodeId, roster: &Roster, settings: &Settings) {
+        let voters = roster.latest().voters.iter();
+        let current = voters.filter_map(|id| self.current(now, me, *id, settings));
+        let front = current.map(|progress| progress.applied).max().unwrap_or(0);
+        self.fronts.push_back((now, front));
+        let oldest_age = settings.election_timeout * LEADER_LAG_ELECTIONS_MAX;
+        while self.fronts.get(1).is_some_and(|(at, _)| now.since(*at) >= oldest_age) {
+            self.fronts.pop_front();
+        }
+    }
+
+    /// The front of so many election timeouts ago; zero if this member has not run for so long.
+    fn past_front(&self, now: Time, elections: u32, settings: &Settings) -> u64 {
+        let age = settings.election_timeout * elections;
+        let recorded = self.fronts.iter().rfind(|(at, _)| now.since(*at) >= age);
+        recorded.map_or(0, |(_, front)| *front)
+    }
+
+    /// The progress of the member `id`, unless its last report is too old to rely on.
+    fn current(
+        &self,
+        now: Time,
+        me: NodeId,
+        id: NodeId,
+        settings: &Settings,
+    ) -> Option<MachineProgress> {
+        if id == me {
+            return self.own;
+        }
+        let (arrived_at, progress) = self.reports.get(&id)?;
+        (now.since(*arrived_at) <= settings.election_timeout).then_some(*progress)
+    }
+
+    /// Whether the state machine of the member `id` is at most one election timeout behind the
+    /// front. True for a member that sends no reports, which is judged by its log alone.
+    pub(crate) fn keeps_up(
+        &self,
+        now: Time,
+        me: NodeId,
+        id: NodeId,
+        roster: &Roster,
+        settings: &Settings,
+    ) -> bool {
+        if !self.expects_reports(roster, id) {
+            return true;
+        }
+        let Some(progress) = self.current(now, me, id, settings) else { return false };
+        !progress.is_installing && progress.applied >= self.past_front(now, 1, settings)
+    }
+
+    /// The index that a peer has last reported as applied; zero without a report.
+    pub(crate) fn applied_by(&self, peer: NodeId) -> u64 {
+        self.reports.get(&peer).map_or(0, |(_, progress)| progress.applied)
+    }
+
+    /// The highest index that this member's state machine may have passed.
+    ///
+    /// Members divide the log into different batches, and report a batch only at its end. So a peer
+    /// is ahead only if it has applied the whole batch on which this member works.
+    pub(crate) fn own_reach(&self) -> u64 {
+        let in_batch = self.backlog.batch_end.saturating_sub(1);
+        mutant!(IgnoresBatchInProgress => let in_batch = 0);
+        self.own.map_or(0, |own| own.applied.max(in_batch))
+    }
+
+    /// Whether this member's state machine is too far behind the front for a leader.
+    pub(crate) fn lags(&self, now: Time, settings: &Settings) -> bool {
+        self.own_reach() < self.past_front(now, LEADER_LAG_ELECTIONS_MAX, settings)
+    }
+
+    /// As [`MachineBacklog::is_nearly_full`].
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        self.backlog.is_nearly_full
+    }
+
+    /// Sorts the candidates for a transfer of leadership, so that those whose state machines keep
+    /// up come last. Each has the index up to which its log is known to match the leader's.
+    pub(crate) fn sort_successors(
+        &self,
+        candidates: &mut [(NodeId, u64)],
+        keeps_up: impl Fn(NodeId) -> bool,
+    ) {
+        candidates.sort_by_key(|&(id, matched)| {
+            mutant!(SuccessorByLogAlone => return (true, matched, 0));
+            (keeps_up(id), matched, self.applied_by(id))
+        });
     }
 
     /// Whether reports are expected from a peer. A peer that has not published its name may be
@@ -157,7 +269,7 @@ mod tests {
         let name = "level=0 reports=progress".to_owned();
         a.apply(NodeCommand::Publish(B, MemberAttributes { name, ..attributes(B) }));
         a.apply(NodeCommand::Publish(C, attributes(C)));
-        a.machines.set_own(Some(OWN));
+        a.machines.set_own(Some(OWN), MachineBacklog::default());
         a
     }
 

@@ -6,9 +6,10 @@
 
 use std::time::Duration;
 
-use synod_core::{Index, LineageHead, Lsn, NodeId, PairStatus, Peer, Properties, Time};
+use synod_core::{Index, LineageHead, Lsn, NodeId, PairStatus, Peer, Properties, Time, mutant};
 
 use crate::disk_watch::DiskWatch;
+use crate::machine_mutants::Mutant;
 use crate::machine_watch::MachineWatch;
 use crate::roster::Roster;
 use crate::witness::registration::Registration;
@@ -53,6 +54,19 @@ impl View<'_> {
     /// Whether this member can send to the member `id`. It always can to itself.
     pub(crate) fn is_connected(&self, id: NodeId) -> bool {
         self.roster.is_connected(self.now, id)
+    }
+
+    /// Whether the state machine of the member `id` [keeps up](MachineWatch::keeps_up).
+    pub(crate) fn machine_keeps_up(&self, id: NodeId) -> bool {
+        self.machines.keeps_up(self.now, self.me, id, self.roster, self.settings)
+    }
+
+    /// The priority that this member announces. A follower whose state machine is behind claims
+    /// none, so neither an early election nor a leader of release 0.5 prefers it.
+    pub(crate) fn leader_priority(&self) -> u64 {
+        let is_fit = self.leads() || self.machine_keeps_up(self.me);
+        mutant!(PrefersLaggingMember => let is_fit = true);
+        if is_fit { self.settings.leader_priority } else { 0 }
     }
 
     /// Whether this member is the only voter of the newest configuration.

@@ -15,7 +15,7 @@ use synod_core::{
     SnapshotRef, SnapshotSource, Stamp, Status, Time, Tuning, Vector,
 };
 use synod_node::workers::{FileGuard, Intake};
-use synod_node::{Application, MachineProgress};
+use synod_node::{Application, FoundingStep, MachineBacklog, MachineProgress};
 
 use crate::own_files::OwnFiles;
 
@@ -137,6 +137,17 @@ pub struct Audited<M> {
     pub late: Option<(u64, u64)>,
     /// The number of bytes that pad each snapshot, to imitate a large state.
     pub ballast: u64,
+    /// The work in which a trial makes the state machine seem to be stuck.
+    pub(crate) stall: Option<Stall>,
+}
+
+/// A batch that a state machine seems to work on, as far as its node can tell.
+#[derive(Clone, Copy)]
+pub(crate) struct Stall {
+    /// The index before the batch.
+    pub(crate) applied: u64,
+    /// The last index of the batch.
+    pub(crate) batch_end: u64,
 }
 
 /// Mixes a number into a digest (the finaliser of a 64-bit mixing function).
@@ -173,6 +184,7 @@ impl<M: Auditable> Audited<M> {
             past: Vector::default(),
             late: None,
             ballast: 0,
+            stall: None,
         }
     }
 
@@ -309,7 +321,21 @@ impl<M: Auditable> Application for Audited<M> {
     }
 
     fn progress(&self, delivered: Index) -> Option<MachineProgress> {
-        self.inner.progress(delivered)
+        match self.stall {
+            Some(Stall { applied, .. }) => Some(MachineProgress { applied, is_installing: false }),
+            None => self.inner.progress(delivered),
+        }
+    }
+
+    fn backlog(&self) -> MachineBacklog {
+        match self.stall {
+            Some(Stall { batch_end, .. }) => MachineBacklog { batch_end, is_nearly_full: false },
+            None => self.inner.backlog(),
+        }
+    }
+
+    fn founding_step(&self, founder: Option<NodeId>) -> FoundingStep {
+        self.inner.founding_step(founder)
     }
 
     fn publication(&self, me: NodeId, attributes: MemberAttributes) -> bytes::Bytes {

@@ -41,7 +41,7 @@ pub(crate) fn encode(
     lineage.add_mark(at, mark, 0);
     let lineage = lineage.saved().map(|saved| saved.to_bytes().to_vec());
     let head = SnapshotHead {
-        cluster: ClusterPart { lineage, members: Vec::new(), is_named: true },
+        cluster: ClusterPart { lineage, is_named: true, ..ClusterPart::default() },
         applied,
         has_state: true,
     };

@@ -196,7 +196,8 @@ impl Config {
         Config { request_timeout: Some(timeout.min(REQUEST_TIMEOUT_MAX)), ..self }
     }
 
-    /// Leadership moves to the healthy node with the highest priority; the default is 0.
+    /// Leadership moves to the healthy node with the highest priority; the default is 0. A node
+    /// is not healthy while its state machine is behind, for example while it installs a snapshot.
     pub fn leader_priority(self, priority: u64) -> Config {
         Config { leader_priority: priority, ..self }
     }

@@ -289,7 +289,7 @@ impl Liveness {
             leader: if has_no_leader { None } else { view.status.leader },
             uses_leases: view.replica.uses_leases(),
             last: view.last_index,
-            priority: view.settings.leader_priority,
+            priority: view.leader_priority(),
             sync_time: view.disk.announced_delay(view.now, view.settings),
             unreachable: unreachable.map(|(id, _)| *id).collect(),
         };

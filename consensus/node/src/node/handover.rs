@@ -46,8 +46,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         }
     }
 
-    /// Transfers leadership to the responsive voter with the most complete log, if this member
-    /// leads and there is one.
+    /// Transfers leadership to the best responsive voter, if this member leads and there is one.
     pub fn hand_over(&mut self, now: Time, waiter: H::Waiter) {
         self.observe(now);
         let mut candidates = if self.leads() { self.responsive_voters(now) } else { Vec::new() };
@@ -57,7 +56,14 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         }
     }
 
-    /// The followers that could take over, the one with the most complete log last.
+    /// The target of the transfer that is in progress, for the simulator's checks.
+    #[doc(hidden)]
+    pub fn successor(&self) -> Option<NodeId> {
+        self.handover.as_ref().map(|handover| handover.to)
+    }
+
+    /// The followers that could take over. The last has the most complete log among those whose
+    /// state machines keep up.
     pub(super) fn responsive_voters(&self, now: Time) -> Vec<NodeId> {
         let can_take_over = |peer: &&Peer| {
             let was_heard =
@@ -67,10 +73,12 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             mutant!(HandsOverToStopped => let is_connected = true);
             self.roster.latest().voters.contains(&peer.id) && was_heard && is_connected
         };
-        let mut voters: Vec<&Peer> =
-            self.observation.followers().iter().filter(can_take_over).collect();
-        voters.sort_by_key(|peer| peer.matched);
-        voters.iter().map(|peer| peer.id).collect()
+        let followers = self.observation.followers().iter().filter(can_take_over);
+        let mut voters: Vec<_> = followers.map(|peer| (peer.id, peer.matched.0)).collect();
+        let keeps_up =
+            |id| self.machines.keeps_up(now, self.id(), id, &self.roster, &self.settings);
+        self.machines.sort_successors(&mut voters, keeps_up);
+        voters.into_iter().map(|(id, _)| id).collect()
     }
 
     /// Asks the protocol for a transfer. It fails if another transfer is in progress.

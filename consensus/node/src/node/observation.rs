@@ -85,7 +85,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
 
     /// Reads the progress of this member's state machine.
     pub(super) fn observe_machine(&mut self) {
-        self.machines.set_own(self.replica.machine().progress(self.replica.applied()));
+        let machine = self.replica.machine();
+        self.machines.set_own(machine.progress(self.replica.applied()), machine.backlog());
     }
 
     /// Sends the progress of this member's state machine to the voters, if that is due.

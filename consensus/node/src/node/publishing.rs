@@ -1,10 +1,10 @@
 //! Publishes this member's name and URLs in the store, once the cluster works.
 
-use synod_core::{Managed as _, MemberAttributes, NodeCommand, Time};
+use synod_core::{Coordinator, Managed as _, MemberAttributes, NodeCommand, NodeId, Time};
 
 use super::Node;
 use crate::waiters::{BarrierPurpose, Reader, Writer};
-use crate::{Application, Failure, Host, Report, Settings, read_replicas};
+use crate::{Application, Failure, FoundingStep, Host, Report, Settings, read_replicas};
 
 /// The publication of this member's attributes in the present run.
 pub(super) struct Publication {
@@ -20,8 +20,9 @@ enum Stage {
     Due(Time),
     /// An attempt waits for its barrier or its command.
     Waiting,
-    /// An attempt waits for the command that registers or deregisters a read replica.
-    Registering,
+    /// An attempt waits for a command that must precede the publication: the command registers or
+    /// deregisters a read replica, or holds a part of the first state.
+    Preparing,
     Published,
 }
 
@@ -89,7 +90,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         }
         // The registration comes first: once a learner has published, a leader may promote it.
         if let Some(command) = self.registration_command(&attributes.peer_urls) {
-            self.publication.stage = Stage::Registering;
+            self.publication.stage = Stage::Preparing;
             self.submit_own(now, M::State::encode(command), Some(Writer::Publish));
             return;
         }
@@ -97,9 +98,29 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             self.on_published(now, Ok(()));
             return;
         }
-        self.publication.has_proposed = true;
-        let payload = self.replica.machine().publication(me, attributes);
-        self.submit_own(now, payload, Some(Writer::Publish));
+        match self.replica.machine().founding_step(self.founder()) {
+            FoundingStep::Wait => {
+                self.publication.stage = Stage::Due(now + self.settings.retry_interval());
+            }
+            FoundingStep::Propose(payload) => {
+                self.publication.stage = Stage::Preparing;
+                self.submit_own(now, payload, Some(Writer::Publish));
+            }
+            FoundingStep::Publish => {
+                self.publication.has_proposed = true;
+                let payload = self.replica.machine().publication(me, attributes);
+                self.submit_own(now, payload, Some(Writer::Publish));
+            }
+        }
+    }
+
+    /// The member that may store the first state now. Without a leader each voter names itself,
+    /// because no voter knows whether another reaches a quorum.
+    fn founder(&self) -> Option<NodeId> {
+        if self.protocol.coordinator == Coordinator::Leader {
+            return self.status().leader;
+        }
+        self.roster.in_force().is_voter(self.id()).then_some(self.id())
     }
 
     /// The command that stores whether this member is a read replica, unless the state is right.
@@ -121,7 +142,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
     /// Ends an attempt, and schedules another if it has failed.
     pub(super) fn on_published(&mut self, now: Time, outcome: Result<(), Failure>) {
         match outcome {
-            Ok(()) if self.publication.stage == Stage::Registering => {
+            Ok(()) if self.publication.stage == Stage::Preparing => {
                 self.publication.stage = Stage::Due(now);
             }
             Ok(()) => {

@@ -83,6 +83,7 @@ impl Succession {
         if next == view.me {
             // A voter that stays takes over, and removes this member at the next request.
             let mut fallbacks: Vec<NodeId> = kept.into_iter().filter(|id| is_up(*id)).collect();
+            fallbacks.sort_by_key(|id| view.machine_keeps_up(*id));
             let to = fallbacks.pop().expect("a majority of the kept voters is up");
             out.push(Effect::HandOver { to, fallbacks });
         } else {

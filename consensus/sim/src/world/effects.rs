@@ -108,6 +108,7 @@ impl<S: Subject> World<S> {
             } else {
                 self.observe_unjudged(id);
             }
+            self.note_successor(id);
             self.execute_effects(id);
             if is_removed {
                 self.depart(id);

@@ -36,8 +36,8 @@
 //!    files; `requests`, `applicants` and `releases` change members; `accidents`, `reverts` and
 //!    `memory_copies` bring old state back; `lies` is for Byzantine replicas.
 //! 5. Further checks: `foresight`, `showing` and `quorums`.
-//! 6. Trials: `trials`, `slow_trials` and `space_trials`; then `forks`, which also starts
-//!    `revert_trials`, `forced_trials`, `volume_snapshots` and `replaced_founder`.
+//! 6. Trials: `trials`, `slow_trials`, `machine_trials` and `space_trials`; then `forks`, which
+//!    starts `revert_trials`, `forced_trials`, `volume_snapshots` and `replaced_founder`.
 //! 7. Other uses: `lab`, `manual` and `experiment` for experiments, `operator` for long runs, and
 //!    `stills` for observers.
 
@@ -56,6 +56,7 @@ mod forks;
 mod lab;
 mod lies;
 mod lives;
+mod machine_trials;
 mod manual;
 mod memory_copies;
 mod nemesis;
@@ -276,6 +277,8 @@ pub struct World<S: Subject> {
     probes: BTreeMap<usize, NodeId>,
     /// The replicas that have answered their probe.
     probed: Vec<NodeId>,
+    /// During a trial of slow state machines: the targets of the leadership transfers so far.
+    successors: Option<Vec<NodeId>>,
     /// The operator of a long run.
     operator: Option<Operator>,
     /// The kind of an operator's last request: `Members` or `Transfer`.
@@ -372,6 +375,7 @@ impl<S: Subject> World<S> {
             foresight_checks_left: 0,
             epoch: 0,
             probes: BTreeMap::new(),
+            successors: None,
             probed: Vec::new(),
             operator: None,
             asked_for: None,

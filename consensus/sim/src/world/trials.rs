@@ -37,6 +37,7 @@ impl<S: Subject> World<S> {
         if self.plan.detection != Detection::Adaptive && self.plan.preferred.is_empty() {
             self.pause_the_leader();
         }
+        self.run_machine_trial();
         self.run_slow_trial();
         if self.plan.faults.has(FaultKind::Bandwidth)
             && self.plan.properties().losses_max(voters.len()) > 0

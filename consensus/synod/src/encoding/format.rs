@@ -22,6 +22,8 @@ pub(crate) enum Format {
     Postcard,
     /// The format with the names of fields and variants: see [`super::tag`].
     Named,
+    /// Named, with hash tables sorted. Maps that keep their order of insertion are not.
+    HashesSorted,
     /// Named, with equal bytes for equal hash maps and hash sets.
     Sorted,
     /// As `Sorted` in Synod 0.3, which leaves flattened maps in their order.
@@ -65,6 +67,7 @@ impl Format {
         }
         let sorting = match self {
             Format::Postcard | Format::Named => Sorting::None,
+            Format::HashesSorted => Sorting::HashTables,
             Format::PartlySorted => Sorting::Collections,
             Format::Sorted => Sorting::All,
         };

@@ -16,6 +16,8 @@ pub(super) struct Writer {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sorting {
     None,
+    /// Only hash tables, whose order means nothing. Decoding gives the same value as with `None`.
+    HashTables,
     /// Maps, hash sets and binary heaps that are serialized as a whole. Members compare these bytes
     /// with those of Synod 0.3, so they must never change.
     Collections,
@@ -33,9 +35,22 @@ impl Sorting {
         }
         let name = std::any::type_name::<I>().split('<').next().unwrap_or_default();
         let is_iterator = name.contains("::hash::set::") || name.contains("::hash::map::");
+        if self == Sorting::HashTables {
+            // The path excludes tables that keep their order of insertion, such as `LinkedHashSet`.
+            return is_iterator || name.contains("hashbrown::");
+        }
         name.ends_with("HashSet")
             || name.ends_with("BinaryHeap")
             || (self == Sorting::All && is_iterator)
+    }
+
+    /// Whether a map or a set that comes from an `I` is sorted.
+    #[inline]
+    fn applies_to_collection<I>(self) -> bool {
+        match self {
+            Sorting::None | Sorting::HashTables => self.applies_to::<I>(),
+            Sorting::Collections | Sorting::All => true,
+        }
     }
 }
 
@@ -70,19 +85,20 @@ impl Writer {
         name.serialize(self)
     }
 
-    /// Writes a map or a set. If the writer sorts, the items are ordered by their encodings.
-    fn collect<T>(
+    /// Writes a map or a set. If the writer sorts it, the items are ordered by their encodings.
+    fn collect<I: IntoIterator>(
         &mut self,
         tag: u8,
-        items: impl IntoIterator<Item = T>,
-        write: impl Fn(T, &mut Writer) -> WriteResult,
+        items: I,
+        write: impl Fn(I::Item, &mut Writer) -> WriteResult,
     ) -> WriteResult {
+        let sorts = self.sorting.applies_to_collection::<I>();
         self.byte(tag)?;
         let start = self.out.len();
         let mut sorted = Vec::new();
         for item in items {
             write(item, self)?;
-            if self.sorting != Sorting::None {
+            if sorts {
                 sorted.push(self.out.split_off(start));
             }
         }

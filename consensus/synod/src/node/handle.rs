@@ -25,9 +25,12 @@ const KEPT_BUFFER_BYTES: usize = 64 << 10;
 /// One replica of the state machine `S`. It runs on threads of its own, so its futures work in any
 /// async runtime.
 ///
+/// Every node takes requests, and forwards them to the leader if necessary.
+///
 /// Clones share the node, and so do the futures of its proposals. Dropping the last of them stops
-/// it, and waits until its files are closed. Every node takes requests, and forwards them to the
-/// leader if necessary.
+/// it, and blocks for up to 10 s until its files are closed. If the state machine is busy for
+/// longer, the data directory stays locked until its batch has ended, and a start on that directory
+/// fails with [`ErrorKind::Retry`]. [`Node::shutdown`] waits without a limit.
 ///
 /// Every future may be dropped at any time. A proposal, a membership change, a snapshot or a backup
 /// that has begun may still take effect.
@@ -43,12 +46,21 @@ struct NodeInner<S> {
 impl<S: DiskStateMachine> Node<S> {
     /// Starts a node that uses Raft. A `machine` in memory is only a proposal for the initial
     /// state: a new cluster takes the value of one founder, which then replaces every other value.
-    /// Founders with more than 1 MiB must have equal values.
     ///
-    /// It returns once the state machine has what this node knows to be committed,
-    /// and does not wait for the other nodes. Only a start without data waits for them, with
-    /// [`Config::join`] or [`Config::auto_replace`]. Dropping the future stops the node.
-    /// [`Node::ready`] waits until the node can serve.
+    /// It returns once the state machine has what this node knows to be committed. The value of an
+    /// only founder is durable by then. It does not wait for a quorum; [`Node::ready`] does.
+    /// Dropping the future stops the node.
+    ///
+    /// A start first asks its peers whether it is safe, and waits for those that stay silent:
+    ///
+    /// | start | waits for at most |
+    /// |---|---|
+    /// | a node with its data; a joiner that a member has answered; an only founder | 5 s |
+    /// | founding with others; [`Config::force_new_cluster`] | 15 s |
+    /// | founding with [`Config::auto_replace`] | until all founders have answered |
+    ///
+    /// A node that joins or replaces itself also waits until the cluster has admitted it. A forced
+    /// start with a witness also waits to see whether the other member still writes.
     ///
     /// # Errors
     /// [`Error::Start`] if the configuration, the data directory or the address cannot be used, or

@@ -48,7 +48,8 @@ impl<S: DiskStateMachine> Node<S> {
     /// ```no_run
     #[doc = example_setup!()]
     /// while let Err(error) = node.promote(4).await {
-    ///     if error.kind() != ErrorKind::Retry {
+    ///     // After a shutdown, `Retry` means that only another node can serve the call.
+    ///     if error.kind() != ErrorKind::Retry || matches!(error, Error::Stopped(_)) {
     ///         return Err(error.into());
     ///     }
     ///     tokio::time::sleep(std::time::Duration::from_secs(1)).await;

@@ -8,7 +8,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use synod_core::ProtocolType;
+use synod_core::{NodeId, ProtocolType};
+use tokio::sync::OwnedMutexGuard;
 
 use crate::error::{SHUT_DOWN, panic_message};
 use crate::failures::describe_stop;
@@ -16,12 +17,13 @@ use crate::running::application::Application;
 use crate::running::host::RealHost;
 use crate::running::shared::Shared;
 use crate::state::applier::Applier;
+use crate::state::founding::Founding;
 use crate::state::machine_lock::MachineLock;
 use crate::state::replicated::Replicated;
 use crate::{BoxError, Config, DiskStateMachine, Error, ErrorKind, Transport, identity, start};
 
 /// How long dropping a library node waits for its state machine to end the present batch. The drop
-/// then returns, and the batch continues in the background.
+/// then returns, and the data directory stays locked until the batch has ended.
 const DROP_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// How long the calls of a stopping node wait for its applier, so that they get the final reason.
@@ -35,7 +37,8 @@ pub(super) struct Threads {
 }
 
 impl Threads {
-    /// Starts the threads, and waits until the state machine has replayed the node's log.
+    /// Starts the threads, and waits until the state machine has replayed the node's log, and an
+    /// only founder's first state is durable.
     pub(super) async fn start<S: DiskStateMachine>(
         protocol: &'static ProtocolType,
         config: Config,
@@ -49,18 +52,20 @@ impl Threads {
         let theirs = shared.clone();
         let thread = thread::Builder::new().name(format!("synod-{}", shared.config.id));
         let work = move || {
-            let outcome = guarded(|| run(protocol, &theirs, machine));
+            let outcome = guarded(|| run(protocol, &theirs, machine, reservation));
             theirs.volume.await_release();
-            // A caller that sees the end may start another node on the same transport at once.
-            drop(reservation);
             theirs.end(outcome);
         };
         thread.spawn(work).map_err(Error::start)?;
         // From here on, an error or a cancelled start drops `threads`, which stops the node.
         let threads = Threads { shared };
-        match threads.shared.replayed().await {
+        let started = async {
+            threads.shared.replayed().await?;
+            threads.shared.founded_if_alone().await
+        };
+        match started.await {
             Err(Error::Stopped(why)) => Err(Error::Start(why)),
-            replayed => replayed.map(|()| threads),
+            started => started.map(|()| threads),
         }
     }
 }
@@ -76,20 +81,21 @@ impl Drop for Threads {
 }
 
 /// The body of the protocol's thread. It returns when all other threads have ended, and the files
-/// are closed.
+/// are closed. `reservation` keeps other nodes from this node's [`Transport`].
 fn run<S: DiskStateMachine>(
     protocol: &'static ProtocolType,
     shared: &Arc<Shared>,
     machine: Arc<MachineLock<S>>,
+    reservation: Option<OwnedMutexGuard<()>>,
 ) -> Result<(), BoxError> {
     let applier = Applier::new(machine).map_err(|error| ErrorKind::Application.label(error))?;
     let position = applier.position();
-    let initial = applier.initial_state();
+    let founding = Founding::new(NodeId(shared.config.id), applier.own_value());
     // While the node opens, this thread uses the applier to restore the snapshot.
     let starting = Arc::new(Mutex::new(Some(applier)));
     let host = RealHost { shared: shared.clone(), starting: starting.clone() };
     let replicated =
-        Replicated::new(shared.state.clone(), Arc::new(host), shared.application.storage, initial);
+        Replicated::new(shared.state.clone(), Arc::new(host), shared.application.storage, founding);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     shared.runtime.get_or_init(|| runtime.handle().clone());
     let event_loop = runtime
@@ -99,6 +105,9 @@ fn run<S: DiskStateMachine>(
             other => other.to_string(),
         })?;
 
+    // The applier may outlive the event loop by a batch. A new node on this directory would not see
+    // that batch in the state machine's position, and would apply it again.
+    let _lock = shared.volume.hold();
     let applier = starting.lock().take().expect("it is taken once");
     let theirs = shared.clone();
     let (report_end, applier_end) = mpsc::sync_channel(1);
@@ -122,6 +131,8 @@ fn run<S: DiskStateMachine>(
         shared.fail_calls(ended.as_ref().err().map_or(SHUT_DOWN, String::as_str));
     }
     drop(runtime);
+    // The connections are closed. A new node now gets the directory's error, which says to retry.
+    drop(reservation);
     // A failed applier stops the event loop, so its error is the cause, and comes first.
     applying.join().map_err(panic_text)??;
     Ok(ended?)

@@ -176,7 +176,7 @@ impl Library {
             let peers = engine.peer_numbers();
             peers.iter().any(|(peer, link)| *peer == id && link.connected.load(Relaxed))
         };
-        self.congestion.holds_commands(&state.jobs, status.leader, members, is_connected)
+        self.congestion.holds_commands(&state.jobs, members, is_connected)
     }
 
     /// Expires old reports of congestion, and notifies the peers if this node is congested.

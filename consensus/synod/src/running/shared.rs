@@ -15,7 +15,7 @@ use super::application::Application;
 use super::outbox::{Outbox, Proposal};
 use super::volume::Volume;
 use super::waiting_reads::WaitingReads;
-use crate::engine::{Engine, Failure, entropy};
+use crate::engine::{DirectoryState, Engine, Failure, entropy};
 use crate::error::SHUT_DOWN;
 use crate::state::payload::GroupBuilder;
 use crate::state::replicated::SharedState;
@@ -249,6 +249,26 @@ impl Shared {
     pub(crate) async fn replayed(&self) -> Result<(), Error> {
         let replay_jobs = self.while_running(|| self.replay.get().copied()).await?;
         self.while_running(|| (self.state.jobs.progress().done >= replay_jobs).then_some(())).await
+    }
+
+    /// Waits until the log has the state with which an only founder was started. No other node has
+    /// that state, so a stop would lose it.
+    pub(crate) async fn founded_if_alone(&self) -> Result<(), Error> {
+        let is_new = self.config.launch.state == DirectoryState::New;
+        let is_pending = || {
+            let is_alone = self.engine.members().is_only_voter(NodeId(self.config.id));
+            // The publication has the origin of a state machine's files, too.
+            let is_unpublished = is_new && !self.engine.signals().borrow().is_published;
+            let is_unfounded = is_unpublished || self.state.awaits_founding.load(SeqCst);
+            is_alone && is_unfounded && !self.engine.status().is_repairing
+        };
+        if !is_pending() {
+            return Ok(());
+        }
+        self.while_running(|| (!is_pending()).then_some(())).await?;
+        // An interrupted start may have stored another value, which then replaces this one.
+        let pushed = self.state.jobs.progress().pushed;
+        self.while_running(|| (self.state.jobs.progress().done >= pushed).then_some(())).await
     }
 
     /// Waits until the state machine has every command that any node has acknowledged before.

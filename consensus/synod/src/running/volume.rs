@@ -24,10 +24,15 @@ impl Volume {
         self.0.get_or_init(|| Arc::downgrade(disk));
     }
 
+    /// Keeps the directory locked for as long as the result exists.
+    pub(crate) fn hold(&self) -> Option<Arc<RealDisk>> {
+        self.0.get()?.upgrade()
+    }
+
     /// Blocks until the directory is unlocked. The scrub's thread has a low priority, so on a busy
     /// machine it outlives the node, and a restart would find the directory in use.
     pub(crate) fn await_release(&self) {
-        let Some(disk) = self.0.get().and_then(Weak::upgrade) else { return };
+        let Some(disk) = self.hold() else { return };
         let began = Instant::now();
         while Arc::strong_count(&disk) > 1 && began.elapsed() < RELEASE_WAIT_MAX {
             std::thread::sleep(Duration::from_millis(1));

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use std::{env, fs, io, thread};
 
+use synod_node::machine_mutants;
 use synod_sim::any_family::AnyFamily;
 use synod_sim::oracle::Violation;
 use synod_sim::swarm::{self, RunOptions};
@@ -116,8 +117,9 @@ fn investigate(
     found: Violation,
 ) -> Failure {
     let start = Instant::now();
-    let has_time =
-        || start.elapsed() < SHRINK_TIME_MAX && !Mutant::ALL.iter().any(|mutant| mutant.is_on());
+    let has_mutant = Mutant::ALL.iter().any(|mutant| mutant.is_on())
+        || machine_mutants::Mutant::ALL.iter().any(|mutant| mutant.is_on());
+    let has_time = || start.elapsed() < SHRINK_TIME_MAX && !has_mutant;
     let (shrunk, _) = panics::capture(|| {
         shrink::shrink::<MachineSubject>(family, setup, seed, options, &found, has_time)
     });

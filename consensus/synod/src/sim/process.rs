@@ -23,6 +23,7 @@ use super::report::FailureKind;
 use super::setup::{Setup, call};
 use super::slowness::{InstallFaults, Notices, SlowInstall, Slowness};
 use crate::disk_machine::Storage;
+use crate::state::founding::Founding;
 use crate::state::jobs::{Capture, Job, Restore};
 use crate::state::origin::{Origin, StartKind};
 use crate::state::replicated::{Replicated, SharedState, StateHost};
@@ -40,6 +41,9 @@ const CRASH_SHARE: f64 = 0.05;
 
 /// The number of a node's batches between two backups.
 const BACKUP_INTERVAL: u64 = 32;
+
+/// The most parts into which an initial state is divided.
+const INITIAL_STATE_PARTS: usize = 32;
 
 /// What the nodes of a run share, and what each leaves for its next start.
 pub(super) struct SharedRunState {
@@ -260,8 +264,12 @@ impl Process {
 
     /// Creates the part of the state that the protocol sees.
     pub(super) fn replicated(&self) -> Replicated {
-        let initial = self.host.instance.lock().initial_state();
-        Replicated::new(self.shared.clone(), self.host.clone(), self.program.storage, initial)
+        // Some runs send the initial state as a real node sends a large one.
+        let is_divided = self.run.varies_initial_state && self.run.setup.seed.is_multiple_of(2);
+        let parts = if is_divided { INITIAL_STATE_PARTS } else { 1 };
+        let own = self.host.instance.lock().own_value();
+        let founding = Founding::new(self.node, own).in_parts(parts);
+        Replicated::new(self.shared.clone(), self.host.clone(), self.program.storage, founding)
     }
 
     /// Whether the node publishes its version, which also announces its reports of progress.

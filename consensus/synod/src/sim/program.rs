@@ -18,7 +18,7 @@ use super::probe::Probe;
 use crate::disk_machine::Storage;
 use crate::encoding::Format;
 use crate::state::applier::Applier;
-use crate::state::initial::InitialState;
+use crate::state::initial::OwnValue;
 use crate::state::jobs::{Capture, Jobs, Purpose, Restore};
 use crate::state::machine_lock::MachineLock;
 use crate::state::origin::{Origin, StartKind};
@@ -121,7 +121,7 @@ pub(super) trait Instance: Send {
     fn run(&mut self, jobs: &Jobs) -> Result<(), BoxError>;
     fn restore(&mut self, restore: Restore) -> io::Result<()>;
     fn position(&self) -> Position;
-    fn initial_state(&self) -> Option<InitialState>;
+    fn own_value(&self) -> Option<OwnValue>;
     fn examine_files(&mut self, start: StartKind) -> Result<Option<Origin>, BoxError>;
     /// Takes a view, as for a backup.
     fn capture(&mut self) -> Result<Capture, BoxError>;
@@ -164,8 +164,8 @@ impl<S: DiskStateMachine<Command: Debug>> Instance for TypedInstance<S> {
         self.applier.position()
     }
 
-    fn initial_state(&self) -> Option<InitialState> {
-        self.applier.initial_state()
+    fn own_value(&self) -> Option<OwnValue> {
+        self.applier.own_value()
     }
 
     fn examine_files(&mut self, start: StartKind) -> Result<Option<Origin>, BoxError> {

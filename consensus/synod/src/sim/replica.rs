@@ -9,7 +9,7 @@ use bytes::Bytes;
 use synod_core::{
     Audience, Command, Index, Machine, MemberAttributes, NodeId, SnapshotRef, Status, Time, Tuning,
 };
-use synod_node::{Application, MachineProgress};
+use synod_node::{Application, FoundingStep, MachineBacklog, MachineProgress};
 use synod_sim::machine::Auditable;
 use synod_sim::subject::Start;
 
@@ -154,6 +154,14 @@ impl Application for CheckedMachine {
         Some(MachineProgress { applied: delivered.0, is_installing: false })
     }
 
+    fn backlog(&self) -> MachineBacklog {
+        self.inner.backlog()
+    }
+
+    fn founding_step(&self, founder: Option<NodeId>) -> FoundingStep {
+        self.inner.founding_step(founder)
+    }
+
     fn publication(&self, me: NodeId, attributes: MemberAttributes) -> Bytes {
         self.inner.publication(me, attributes)
     }
@@ -196,8 +204,7 @@ impl Auditable for CheckedMachine {
             return true;
         }
         let Process { slowness, shared, run, .. } = &*process;
-        let Status { leader, members, .. } = status();
-        let holds = slowness.congestion.holds_commands(&shared.jobs, leader, || members, |_| true);
+        let holds = slowness.congestion.holds_commands(&shared.jobs, || status().members, |_| true);
         run.setup.counts.holds.update(|count| count + u64::from(holds));
         holds
     }

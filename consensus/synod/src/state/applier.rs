@@ -12,7 +12,7 @@ use std::sync::Arc;
 use synod_core::mutant;
 
 use super::batch;
-use super::initial::InitialState;
+use super::initial::{InitialState, OwnValue};
 use super::install::install_checked;
 use super::jobs::{Capture, CommittedProposal, Job, Jobs, Purpose, Restore};
 use super::machine_lock::MachineLock;
@@ -66,15 +66,22 @@ impl<S: DiskStateMachine> Applier<S> {
     }
 
     /// The value that a state machine in memory was started with. Call it before the first job.
-    pub(crate) fn initial_state(&self) -> Option<InitialState> {
+    pub(crate) fn own_value(&self) -> Option<OwnValue> {
         if !S::IS_IN_MEMORY {
             return None;
         }
-        let initial = self.machine.write(InitialState::of);
-        initial.inspect_err(|error| tracing::warn!(%error, "cannot copy the initial state")).ok()
+        let own = self.machine.write(OwnValue::of);
+        let warn = |error: &BoxError| {
+            tracing::warn!(
+                %error,
+                "cannot copy the initial state; start every node with an equal value, until \
+                 `StateMachine::snapshot` works"
+            );
+        };
+        own.inspect_err(warn).ok()
     }
 
-    fn initialize(&self, initial: &InitialState) -> Result<(), BoxError> {
+    fn initialize(&self, initial: InitialState) -> Result<(), BoxError> {
         mutant!(KeepsOwnInitialState => return Ok(()));
         self.machine.write(|machine| initial.impose_on(machine))
     }
@@ -159,7 +166,7 @@ impl<S: DiskStateMachine> Applier<S> {
             Some(Job::Apply(committed)) => self.skip(committed)?,
             Some(Job::Restore(restore)) => self.restore(*restore)?,
             Some(Job::CheckOrigin(origin)) => self.check_origin(origin)?,
-            Some(Job::Initialize(initial)) => self.initialize(&initial)?,
+            Some(Job::Initialize(initial)) => self.initialize(initial)?,
             Some(Job::Capture(purpose, then)) => then(self.capture(purpose)?),
             // Every command in the files was committed before this start, so the log must have
             // reached the last of them by now.
@@ -436,11 +443,19 @@ impl<S: DiskStateMachine> Applier<S> {
     fn proved_view(&self, format: Format) -> Result<Result<Box<dyn StateView>, String>, BoxError> {
         let take = |machine: &mut S, format: Format| {
             let mut bytes = Vec::new();
-            format.scope(|| machine.state_view())?.write_to(&mut bytes).map(|()| bytes)
+            without_panic(|| format.scope(|| machine.state_view())?.write_to(&mut bytes))
+                .map(|()| bytes)
         };
         self.machine.write(|machine| {
-            let snapshot = take(machine, format)?;
-            let Err(error) = machine.install_snapshot(self.position(), &mut &snapshot[..]) else {
+            // The node takes some snapshots unasked, so a method that only panics must not stop it.
+            let snapshot = match take(machine, format) {
+                Ok(snapshot) => snapshot,
+                Err(error) => {
+                    return Ok(Err(failed::<S>("take a snapshot, so the log is kept")(error)));
+                }
+            };
+            let restore = || machine.install_snapshot(self.position(), &mut &snapshot[..]);
+            let Err(error) = without_panic(restore) else {
                 return Ok(Ok(Box::new(snapshot) as _));
             };
             let error = failed::<S>("restore its own snapshot, so the log is kept")(error);

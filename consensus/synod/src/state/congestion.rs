@@ -51,13 +51,12 @@ impl Congestion {
         self.peers.is_empty() && self.next_notice.is_none()
     }
 
-    /// Whether commands must wait for the state machine of this node, of the leader, or of a
-    /// majority. A slow follower may fall behind, as long as a majority of the voters is connected
-    /// and keeps up.
+    /// Whether commands must wait for the state machine of this node, or for those of a majority.
+    /// A slow peer may fall behind, as long as a majority of the voters is connected and keeps up. A
+    /// leader that falls behind hands over.
     pub(crate) fn holds_commands(
         &self,
         jobs: &Jobs,
-        leader: Option<NodeId>,
         members: impl FnOnce() -> Members,
         is_connected: impl Fn(NodeId) -> bool,
     ) -> bool {
@@ -68,8 +67,6 @@ impl Congestion {
             return false;
         }
         let keeps_up = |id| id == self.me || (is_connected(id) && !self.peers.contains_key(&id));
-        let leader_lags = leader.is_some_and(|leader| !keeps_up(leader));
-        let majority_keeps_up = Quorum::majority(&members()).is_met_by(keeps_up);
-        leader_lags || !majority_keeps_up
+        !Quorum::majority(&members()).is_met_by(keeps_up)
     }
 }

@@ -23,6 +23,9 @@ const BACKLOG_BYTES_MAX: usize = 16 << 20;
 /// Bytes of commands that wait for a library node's state machine, beyond which the node ignores
 /// its peers, and so falls behind them.
 const LAGGING_BYTES_MAX: usize = 96 << 20;
+/// Bytes of commands that wait for a library leader's state machine, beyond which it hands over at
+/// once.
+const LEADER_BACKLOG_BYTES_MAX: usize = 64 << 20;
 
 /// The commands of one committed proposal.
 pub(crate) struct CommittedProposal {
@@ -84,6 +87,8 @@ pub(crate) struct Progress {
     pub(crate) done: u64,
     /// The index up to which the log is applied.
     pub(crate) applied: u64,
+    /// The index of the last proposal that the applier has taken.
+    pub(crate) taken: u64,
     pub(crate) is_closed: bool,
 }
 
@@ -174,6 +179,7 @@ impl Jobs {
         queue.released = left;
         if let Job::Apply(committed) = &job {
             self.load.fetch_sub(committed.commands.load(), Relaxed);
+            queue.progress.taken = committed.position.index;
         }
         Some(job)
     }
@@ -220,6 +226,11 @@ impl Jobs {
     /// Whether the applier is so far behind that new proposals should be held back.
     pub(crate) fn is_congested(&self) -> bool {
         self.load() > BACKLOG_BYTES_MAX
+    }
+
+    /// Whether the applier is so far behind that a leader must hand over while it still can.
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        self.load() > LEADER_BACKLOG_BYTES_MAX
     }
 
     /// Whether the applier is so far behind that the node must ignore its peers, to limit its

@@ -12,6 +12,7 @@
 pub(crate) mod applier;
 mod batch;
 pub(crate) mod congestion;
+pub(crate) mod founding;
 pub(crate) mod initial;
 mod install;
 pub(crate) mod jobs;

@@ -21,6 +21,8 @@ synod_core::mutants! {
     ReportsLogAsProgress,
     /// A state in memory keeps the value that its process was started with.
     KeepsOwnInitialState,
+    /// A snapshot lacks the parts of a large initial state that the log had so far.
+    SnapshotDropsParts,
 }
 
 thread_local! {

@@ -15,9 +15,10 @@ use synod_core::{
     Audience, Command, Frozen, Index, Level, Lineage, Machine, Managed, MemberAttributes,
     NodeCommand, NodeId, ReadJob, SnapshotRef, Time, Tuning, Wire, mutant,
 };
-use synod_node::{Application, MachineProgress};
+use synod_node::{Application, FoundingStep, MachineBacklog, MachineProgress};
 
-use super::initial::{INITIAL_STATE_BYTES_MAX, InitialState};
+use super::founding::{Founding, UnknownBody};
+use super::initial::InitialState;
 use super::jobs::{Capture, CommittedProposal, Job, Jobs, Purpose, Restore};
 use super::mutants::Mutant;
 use super::origin::{Origin, StartKind};
@@ -60,8 +61,10 @@ pub(crate) struct SharedState {
     /// Whether the cluster has switched from postcard, the format of Synod 0.2, to the *named*
     /// format, which stores the names of fields.
     pub(crate) is_named: AtomicBool,
-    /// Whether the state is in memory, and the log has yet to [found](super::initial) it.
+    /// Whether the state is in memory, and the log has yet to [found](super::founding) it.
     pub(crate) awaits_founding: AtomicBool,
+    /// Whether this run has written a snapshot.
+    has_written_snapshot: AtomicBool,
 }
 
 /// What is known about failed attempts to take a snapshot.
@@ -115,8 +118,11 @@ pub(crate) struct Replicated {
     has_added_member: bool,
     /// Whether a snapshot exists or was requested.
     has_first_snapshot: bool,
-    /// The value with which this node would [found](super::initial) a state in memory.
-    initial: Option<InitialState>,
+    /// `None` for a state in files, and once the log has founded a state in memory.
+    founding: Option<Founding>,
+    /// Whether the log is all that a new member needs: it holds the initial state, or the state
+    /// machine takes no snapshots. A snapshot is avoided then, because it calls `restore`.
+    is_log_enough: bool,
     /// The application's feature level in use.
     level: u64,
     /// The position of the last proposal.
@@ -136,9 +142,10 @@ impl Replicated {
         shared: Arc<SharedState>,
         host: Arc<dyn StateHost>,
         storage: Storage,
-        initial: Option<InitialState>,
+        founding: Founding,
     ) -> Replicated {
-        shared.awaits_founding.store(storage == Storage::Memory, SeqCst);
+        let founding = (storage == Storage::Memory).then_some(founding);
+        shared.awaits_founding.store(founding.is_some(), SeqCst);
         Replicated {
             shared,
             host,
@@ -148,7 +155,8 @@ impl Replicated {
             named_from: Index::ZERO,
             has_added_member: false,
             has_first_snapshot: false,
-            initial,
+            is_log_enough: founding.as_ref().is_some_and(|founding| !founding.has_own_value()),
+            founding,
             level: 0,
             last: Position::default(),
             storage,
@@ -171,14 +179,20 @@ impl Replicated {
 
     /// Stores a member's attributes, and follows the rules for [origins](super::origin) and
     /// [initial states](super::initial).
-    fn publish(&mut self, id: u64, member: MemberAttributes, initial: Option<InitialState>) {
+    fn publish(
+        &mut self,
+        id: u64,
+        member: MemberAttributes,
+        body: &Bytes,
+    ) -> Result<(), UnknownBody> {
         if !member.has_started() {
             // The address of a new member is committed before the configuration that adds it.
             self.has_added_member = true;
-            if self.storage == Storage::Memory {
+            if self.storage == Storage::Memory && self.lacks_initial_state() {
                 self.want_first_snapshot();
             }
-        } else if self.shared.awaits_founding.load(SeqCst) {
+        } else if let Some(founding) = &self.founding {
+            let initial = founding.read_body(NodeId(id), body)?;
             self.found(initial);
         }
         if let Some(origin) = Origin::published_by(&member) {
@@ -187,6 +201,13 @@ impl Replicated {
             self.want_first_snapshot();
         }
         self.change_members(|all| _ = all.insert(id, member));
+        Ok(())
+    }
+
+    /// Whether the log lacks the initial state, and will not get it, so that only a snapshot can
+    /// keep that state and pass it to a new member.
+    fn lacks_initial_state(&self) -> bool {
+        self.founding.is_none() && !self.is_log_enough
     }
 
     fn want_first_snapshot(&mut self) {
@@ -196,18 +217,19 @@ impl Replicated {
 
     /// Founds a state in memory with the body of the first publication.
     fn found(&mut self, initial: Option<InitialState>) {
-        if !matches!(initial, Some(InitialState::Copy(_))) {
-            self.want_first_snapshot();
-        }
+        self.is_log_enough |= matches!(initial, Some(InitialState::Copy(_)));
         if let Some(initial) = initial {
             self.shared.jobs.push(Job::Initialize(initial));
         }
         self.end_founding();
+        if self.lacks_initial_state() {
+            self.want_first_snapshot();
+        }
     }
 
     /// From now on no publication changes the state.
     fn end_founding(&mut self) {
-        self.initial = None;
+        self.founding = None;
         self.shared.awaits_founding.store(false, SeqCst);
     }
 
@@ -317,11 +339,14 @@ impl Machine for Replicated {
         }
         match header {
             Header::Publish(id, member) => {
-                let initial = postcard::from_bytes(&body).ok();
-                if initial.is_none() && !body.is_empty() {
+                if self.publish(id, member.into(), &body).is_err() {
                     return Receipt::Unknown;
                 }
-                self.publish(id, member.into(), initial);
+            }
+            Header::Noop => {
+                if let Some(founding) = &mut self.founding {
+                    founding.add_part(&body);
+                }
             }
             Header::Forget(id) => self.change_members(|all| _ = all.remove(&id)),
             Header::Compare(number) => {
@@ -351,6 +376,7 @@ impl Machine for Replicated {
             lineage: self.lineage.saved().map(|lineage| lineage.to_bytes().to_vec()),
             members: self.members.iter().map(|(id, member)| (*id, member.clone().into())).collect(),
             is_named: self.is_named(),
+            parts: self.founding.as_ref().map(Founding::saved_parts).unwrap_or_default(),
         };
         let format = if self.is_named() { Format::Named } else { Format::Postcard };
         let captured = self.capture(Purpose::Snapshot(format));
@@ -370,9 +396,6 @@ impl Machine for Replicated {
             cluster.members.into_iter().map(|(id, member)| (id, member.into())).collect();
         self.has_first_snapshot = applied.position != Position::default();
         let is_founded = cluster.is_named || members.values().any(MemberAttributes::has_started);
-        if !is_founded && self.initial.is_some() {
-            self.initial = state.peek_rest(INITIAL_STATE_BYTES_MAX)?.map(InitialState::Copy);
-        }
         self.host.restore(Restore {
             index: source.at.0,
             applied,
@@ -381,6 +404,11 @@ impl Machine for Replicated {
         })?;
         if is_founded {
             self.end_founding();
+        }
+        if let Some(founding) = &mut self.founding {
+            for part in cluster.parts {
+                founding.add_part(&part.into());
+            }
         }
         self.lineage = lineage.into();
         self.level = level;
@@ -428,8 +456,10 @@ impl Tuning for Replicated {
     }
 
     fn obsolete_log(&self) -> Index {
-        // The founders' state may have held data, which a new member can get only from a copy.
-        let needs_copy = self.has_added_member;
+        // The founders' state may have held data, which a new member can get only from a copy. If
+        // there is a snapshot anyway, it also spares that member the replay.
+        let has_snapshot = self.shared.has_written_snapshot.load(Relaxed);
+        let needs_copy = self.has_added_member && (self.lacks_initial_state() || has_snapshot);
         mutant!(NewMemberReplaysLog => let needs_copy = false);
         if needs_copy { self.named_from.max(Index(1)) } else { self.named_from }
     }
@@ -472,8 +502,17 @@ impl Application for Replicated {
         Some(MachineProgress { applied: jobs.applied, is_installing: self.is_restoring() })
     }
 
+    fn backlog(&self) -> MachineBacklog {
+        let jobs = &self.shared.jobs;
+        MachineBacklog { batch_end: jobs.progress().taken, is_nearly_full: jobs.is_nearly_full() }
+    }
+
+    fn founding_step(&self, founder: Option<NodeId>) -> FoundingStep {
+        self.founding.as_ref().map_or(FoundingStep::Publish, |founding| founding.step(founder))
+    }
+
     fn publication(&self, me: NodeId, attributes: MemberAttributes) -> Bytes {
-        let body = self.initial.as_ref().map(InitialState::to_bytes).unwrap_or_default();
+        let body = self.founding.as_ref().map(Founding::body).unwrap_or_default();
         Header::Publish(me.0, attributes.into()).with(&body)
     }
 }
@@ -557,6 +596,7 @@ impl Frozen for PendingSnapshot {
                 .write_compatible(out)?;
             view.map_or(Ok(()), |mut view| view.write_to(out).map_err(io::Error::other))
         });
+        self.shared.has_written_snapshot.fetch_or(written.is_ok(), Relaxed);
         written.inspect_err(|error| {
             *self.shared.snapshots.lock() =
                 SnapshotAttempts { last_error: Some(error.to_string()), is_paused };

@@ -3,7 +3,8 @@
 //!
 //! The first line names the version. Versions 1 and 2 are for clusters with nodes of 0.2: their
 //! head has the members and the sessions, and in version 2 the lineage before them. Version 3 has
-//! the length of its head after the first line.
+//! the length of its head after the first line. Version 4 is written only while a large initial
+//! state is [being sent](super::founding): its head begins with the parts so far.
 
 use std::io::{self, Read, Write};
 
@@ -17,6 +18,7 @@ use crate::Position;
 const MAGIC_1: &[u8] = b"synod-state 1\n";
 const MAGIC_2: &[u8] = b"synod-state 2\n";
 const MAGIC_3: &[u8] = b"synod-state 3\n";
+const MAGIC_4: &[u8] = b"synod-state 4\n";
 
 /// The part of the state that the protocol's thread keeps.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -26,6 +28,9 @@ pub(crate) struct ClusterPart {
     pub(crate) members: Vec<(u64, Attributes)>,
     /// Whether the named format is in use.
     pub(crate) is_named: bool,
+    /// The parts of initial states, which only version 4 stores.
+    #[serde(skip)]
+    pub(crate) parts: Vec<Vec<u8>>,
 }
 
 /// The part that the applier keeps.
@@ -52,17 +57,20 @@ fn postcard(value: &impl Serialize) -> Vec<u8> {
 }
 
 impl SnapshotHead {
-    /// Encodes version 3.
+    /// Encodes version 3, or version 4 if that is needed.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
-        let head = postcard(self);
-        [MAGIC_3, &(head.len() as u64).to_le_bytes(), &head].concat()
+        let (magic, head) = match &self.cluster.parts[..] {
+            [] => (MAGIC_3, postcard(self)),
+            parts => (MAGIC_4, postcard(&(parts, self))),
+        };
+        [magic, &(head.len() as u64).to_le_bytes(), &head].concat()
     }
 
     /// Writes the newest version that all nodes know.
     pub(crate) fn write_compatible(&self, out: &mut dyn Write) -> io::Result<()> {
-        let ClusterPart { lineage, members, is_named } = &self.cluster;
-        // The older versions can store neither `is_named` nor `has_state`.
-        if *is_named || !self.has_state {
+        let ClusterPart { lineage, members, is_named, parts } = &self.cluster;
+        // The older versions can store neither `is_named`, `has_state` nor parts.
+        if *is_named || !self.has_state || !parts.is_empty() {
             return out.write_all(&self.to_bytes());
         }
         match lineage {
@@ -80,7 +88,7 @@ impl SnapshotHead {
         // Versions 1 and 2 store no length, so the whole snapshot is read to parse their head.
         let mut length = [0xff; 8];
         match &magic[..] {
-            MAGIC_3 => reader.read_exact(&mut length)?,
+            MAGIC_3 | MAGIC_4 => reader.read_exact(&mut length)?,
             MAGIC_1 | MAGIC_2 => {}
             _ => {
                 let why = "it was written by another program, or by a later release of Synod";
@@ -102,6 +110,12 @@ impl SnapshotHead {
         index: u64,
     ) -> postcard::Result<(SnapshotHead, &'a [u8])> {
         let (lineage, rest) = match magic {
+            MAGIC_4 => {
+                let ((parts, mut head), rest) =
+                    postcard::take_from_bytes::<(_, SnapshotHead)>(bytes)?;
+                head.cluster.parts = parts;
+                return Ok((head, rest));
+            }
             MAGIC_3 => return postcard::take_from_bytes(bytes),
             MAGIC_2 => {
                 postcard::take_from_bytes(bytes).map(|(lineage, rest)| (Some(lineage), rest))?
@@ -109,7 +123,7 @@ impl SnapshotHead {
             _ => (None, bytes),
         };
         let ((members, sessions), rest) = postcard::take_from_bytes(rest)?;
-        let cluster = ClusterPart { lineage, members, is_named: false };
+        let cluster = ClusterPart { lineage, members, ..ClusterPart::default() };
         // These versions store no position. This one comes after every command at `index`.
         let position = Position { index, part: u64::MAX, digest: 0 };
         let applied = AppliedPart { sessions, level: 0, position };
@@ -125,16 +139,6 @@ pub(crate) struct SnapshotReader {
     pub(crate) error: Option<io::Error>,
 }
 
-impl SnapshotReader {
-    /// Returns the unread bytes without consuming them, unless they are more than `bytes_max`.
-    pub(super) fn peek_rest(&self, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
-        if self.snapshot.bytes - self.offset > bytes_max as u64 {
-            return Ok(None);
-        }
-        Ok(Some(self.snapshot.read(self.offset, bytes_max)?.into()))
-    }
-}
-
 impl Read for SnapshotReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = (self.snapshot.bytes - self.offset).min(buffer.len() as u64) as usize;
@@ -144,5 +148,28 @@ impl Read for SnapshotReader {
         })?;
         self.offset += length as u64;
         Ok(length)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_core::Index;
+
+    use super::*;
+
+    /// Only a head with parts has version 4, whose bytes stay readable.
+    #[test]
+    fn version_4_has_the_parts_before_the_head_of_version_3() {
+        let cluster = ClusterPart::default();
+        let mut head = SnapshotHead { cluster, applied: AppliedPart::default(), has_state: true };
+        let rest = postcard(&head);
+        assert!(head.to_bytes().starts_with(b"synod-state 3\n"));
+
+        head.cluster.parts = vec![vec![7, 200]];
+        let length = (rest.len() as u64 + 4).to_le_bytes();
+        let bytes = [&b"synod-state 4\n"[..], &length, &[1, 2, 7, 200], &rest].concat();
+        assert_eq!(head.to_bytes(), bytes);
+        let read = SnapshotHead::read(&SnapshotRef::in_memory(Index(1), bytes.into())).unwrap().0;
+        assert_eq!(read.cluster.parts, head.cluster.parts);
     }
 }

@@ -1,12 +1,14 @@
 //! States in memory whose processes are started with different values.
 
+use std::collections::HashMap;
+
 use serde::{Deserialize, Serialize};
 use synod::protocol::{Described, MultiPaxos, Paxos, PrimaryBackup, Raft};
-use synod::{Error, Node, StateMachine};
+use synod::{BoxError, Config, Error, Node, StateMachine};
 
-use crate::site::{Site, fails_with, until, usual_snapshot};
+use crate::site::{Site, until, usual_snapshot};
 
-/// A length at which the log gets only a checksum of the value.
+/// A length at which the log gets the value in parts.
 const LARGE: usize = 2 << 20;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -61,16 +63,136 @@ async fn founders_agree_on_one_value() {
     assert_eq!(lengths, [lengths[0]; 3]);
 }
 
-/// A founder stops if it lacks a value that is too large for the log.
+/// A late founder with another value gets the large value of the first two.
 #[tokio::test]
-async fn a_founder_without_the_large_value_is_refused() {
+async fn a_late_founder_gets_the_large_value() {
     let site = Site::with_founders(3);
     let first = Node::start(site.config(1), text(LARGE)).await.unwrap();
     let second = Node::start(site.config(2), text(LARGE)).await.unwrap();
     assert_eq!(length_at(&first).await, Ok(LARGE));
     assert_eq!(length_at(&second).await, Ok(LARGE));
-    let third = async { length_at(&Node::start(site.config(3), text(0)).await?).await };
-    fails_with(third.await, &["Text", "differs from the value"]);
+    let third = Node::start(site.config(3), text(0)).await.unwrap();
+    assert_eq!(length_at(&third).await, Ok(LARGE));
+}
+
+/// An only founder that stops right after its start has stored its value.
+#[tokio::test]
+async fn an_import_is_durable_when_the_start_returns() {
+    for (length, snapshot_bytes) in [(100, u64::MAX), (LARGE, u64::MAX), (LARGE, 1 << 20)] {
+        let site = Site::with_founders(1);
+        let config = site.config(1).snapshot_bytes(snapshot_bytes);
+        Node::start(config, text(length)).await.unwrap().shutdown().await.unwrap();
+        let node = Node::start(site.config(1), text(0)).await.unwrap();
+        assert_eq!(node.read_stale(|text| text.0.len()), length);
+    }
+}
+
+/// The stock of each article. Its snapshot is JSON, in the order of the hash map.
+pub(crate) struct Stock(pub(crate) HashMap<String, u64>);
+
+impl Stock {
+    /// 5000 articles take more than 1 MiB.
+    pub(crate) fn load(articles: u64) -> Stock {
+        Stock((0..articles).map(|number| (format!("{number:0210}"), 10)).collect())
+    }
+}
+
+impl StateMachine for Stock {
+    type Command = String;
+    type Reply = ();
+
+    fn apply(&mut self, article: String) {
+        *self.0.entry(article).or_default() += 1;
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        serde_json::to_vec(&self.0).unwrap()
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
+        self.0 = serde_json::from_slice(snapshot)?;
+        Ok(())
+    }
+}
+
+/// Founders with equal large values serve and restart, although their snapshots' bytes differ.
+/// They restart from snapshots that were taken between two parts of the value.
+#[tokio::test]
+async fn equal_values_need_no_equal_bytes() {
+    let site = Site::with_founders(3);
+    for expected in [1, 2] {
+        let early_snapshots = |config: Config| config.snapshot_bytes(1 << 20);
+        let nodes = site.start_each::<Raft, _>(early_snapshots, |_| Stock::load(5000)).await;
+        nodes[0].propose("new".to_owned()).await.unwrap();
+        for node in &nodes {
+            let found = node.read(|stock| (stock.0.len(), stock.0["new"])).await;
+            assert_eq!(found, Ok((5001, expected)));
+        }
+    }
+}
+
+/// A program that works only as long as `restore` is not called. Without `TAKES_SNAPSHOTS`, its
+/// `snapshot` panics too.
+#[derive(Serialize, Deserialize)]
+struct Connected<const TAKES_SNAPSHOTS: bool> {
+    rows: HashMap<usize, String>,
+    #[serde(skip)]
+    has_connection: bool,
+}
+
+impl<const TAKES_SNAPSHOTS: bool> StateMachine for Connected<TAKES_SNAPSHOTS> {
+    type Command = ();
+    type Reply = ();
+
+    fn apply(&mut self, (): ()) {
+        self.rows.insert(self.rows.len(), String::new());
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        assert!(TAKES_SNAPSHOTS, "not written yet");
+        synod::encode(self)
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
+        *self = synod::decode(snapshot)?;
+        Ok(())
+    }
+}
+
+/// Founds a cluster, adds a node, and restarts all three, each with a value of about `length` bytes.
+async fn stays_connected<const TAKES_SNAPSHOTS: bool>(length: usize) {
+    let site = Site::with_founders(2);
+    let machine = |_| Connected::<TAKES_SNAPSHOTS> {
+        rows: (0..20).map(|row| (row, "x".repeat(length / 20))).collect(),
+        has_connection: true,
+    };
+    for expected in [21, 22] {
+        let mut nodes = site.start_each::<Raft, _>(|config| config, machine).await;
+        nodes[0].propose(()).await.unwrap();
+        if expected == 21 {
+            until(async || nodes[0].add_learner(3, &site.0[2]).await.is_ok()).await;
+        }
+        let config = site.config(3).join_as(&site.0[2]);
+        nodes.push(Node::start(config, machine(3)).await.unwrap());
+        for node in &nodes {
+            node.ready().await.unwrap();
+            let found = node.read(|state| (state.rows.len(), state.has_connection)).await;
+            assert_eq!(found, Ok((expected, true)));
+        }
+    }
+}
+
+/// Nodes with equal values keep the fields that a snapshot lacks, as in release 0.4.
+#[tokio::test]
+async fn an_equal_value_is_not_restored() {
+    stays_connected::<true>(100).await;
+    stays_connected::<true>(LARGE).await;
+}
+
+/// A program whose `snapshot` panics works from its log, as in release 0.4.
+#[tokio::test]
+async fn a_program_without_snapshots_works() {
+    stays_connected::<false>(100).await;
 }
 
 /// A restart with another value, as by a new version, does not change the state.
@@ -79,9 +201,6 @@ async fn a_restart_keeps_the_first_value() {
     for length in [100, LARGE] {
         let site = Site::with_founders(1);
         let node = Node::start(site.config(1), text(length)).await.unwrap();
-        if length == LARGE {
-            until(async || !node.metrics().await.contains("\nsynod_snapshot_index 0\n")).await;
-        }
         node.propose('y').await.unwrap();
         drop(node);
         let node = Node::start(site.config(1), text(7)).await.unwrap();

@@ -1,12 +1,14 @@
-//! A node whose state machine is busy: it gets no vote, and its calls neither block nor hang.
+//! A node whose state machine is busy: it gets no vote, does not lead, and its calls neither block
+//! nor hang.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
+use synod::protocol::{Described, MultiPaxos, PrimaryBackup, Raft};
 use synod::{BoxError, Config, Error, ErrorKind, Node, StateMachine};
 
-use crate::site::{Site, fails_with, until};
+use crate::site::{Site, fails_with, leader, until};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -81,6 +83,7 @@ async fn a_learner_gets_its_vote_after_its_install() {
     let site = Site::with_founders(1);
     let first = start(site.config(1).accept_joins(), &Arc::default()).await;
     first.propose(()).await.unwrap();
+    first.snapshot().await.unwrap();
     let gate = Arc::<Gate>::default();
     gate.close();
     let config = Config::join(site.1.path().join("new"), &site.0[1], [&site.0[0]])
@@ -177,4 +180,71 @@ async fn a_command_in_flight_at_a_shutdown_may_be_retried() {
     let (stopped, error) = tokio::join!(node.shutdown(), caller);
     assert_eq!(stopped, Ok(()));
     assert!(matches!(error, Error::Stopped(_)) && error.kind() == ErrorKind::Retry, "{error}");
+}
+
+/// Three founders, each behind its own gate. Node 1 has the highest priority, and leads.
+async fn start_trio<P: Described + Send + 'static>(
+    site: &Site,
+) -> (Vec<Node<Counter>>, [Arc<Gate>; 3]) {
+    let gates = <[Arc<Gate>; 3]>::default();
+    let starts = (1..).zip(&gates).map(|(id, gate)| {
+        let config = site.config(id).leader_priority(u64::from(id == 1));
+        Node::start_with::<P>(config, Counter(0.into(), gate.clone()))
+    });
+    let started = futures_util::future::join_all(starts).await;
+    let nodes: Vec<_> = started.into_iter().map(Result::unwrap).collect();
+    for node in &nodes {
+        until(async || node.ready().await.is_ok()).await;
+    }
+    until(async || leader(&nodes).await == 0).await;
+    (nodes, gates)
+}
+
+async fn hands_over<P: Described + Send + 'static>() {
+    let site = Site::with_founders(3);
+    let (nodes, gates) = start_trio::<P>(&site).await;
+    gates[0].close();
+    nodes[1].propose(()).await.unwrap();
+    until(async || leader(&nodes).await != 0).await;
+    nodes[2].propose(()).await.unwrap();
+    gates[0].open();
+    until(async || leader(&nodes).await == 0).await;
+    assert_eq!(nodes[0].read(|counter| counter.0.get()).await, Ok(2));
+}
+
+/// One command that hangs costs a preferred leader the leadership, until it has caught up.
+#[tokio::test]
+async fn a_leader_that_hangs_hands_over() {
+    tokio::join!(hands_over::<Raft>(), hands_over::<MultiPaxos>(), hands_over::<PrimaryBackup>());
+}
+
+/// A leader that stops passes over a follower whose state machine hangs.
+#[tokio::test]
+async fn a_successor_has_a_working_state_machine() {
+    let site = Site::with_founders(3);
+    let (nodes, gates) = start_trio::<Raft>(&site).await;
+    gates[2].close();
+    nodes[1].propose(()).await.unwrap();
+    let lags = async || nodes[0].followers().await.iter().map(|it| it.lag > 0).eq([false, true]);
+    until(lags).await;
+    nodes[0].shutdown().await.unwrap();
+    assert_eq!(leader(&nodes[1..]).await, 0);
+    gates[2].open();
+}
+
+/// A drop returns beside a batch that hangs, but no node can start until that batch has ended.
+#[tokio::test]
+async fn the_directory_is_locked_until_the_last_batch_ends() {
+    let site = Site::with_founders(1);
+    let gate = Arc::<Gate>::default();
+    let node = start_ready(site.config(1), &gate).await;
+    gate.close();
+    let command = node.propose(());
+    gate.holds().await;
+    drop((command, node));
+
+    let restart = async || Node::start(site.config(1), Counter(0.into(), Arc::default())).await;
+    assert_eq!(restart().await.unwrap_err().kind(), ErrorKind::Retry);
+    gate.open();
+    until(async || restart().await.is_ok()).await;
 }

@@ -1,16 +1,20 @@
 //! The simulator finds bugs that need a wrong clock, many commands, a crash or a second version;
 //! and the node's mutants.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 use synod::StateMachine;
 use synod::protocol::{MultiPaxos, Paxos, PrimaryBackup};
 use synod::sim::{Failure, FailureKind, Mutant, Simulation, Summary};
+use synod_node::machine_mutants::Mutant as LeadershipMutant;
 
 use crate::ledger::{Bug, Ledger};
 use crate::site::usual_snapshot;
 use crate::versions::{New, NewCommand, Old, OldCommand};
+
+/// The time with faults in runs that test the founding, or a trial after the faults.
+const BRIEF: Duration = Duration::from_millis(500);
 
 fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()
@@ -134,9 +138,31 @@ fn every_mutant_of_the_applier() {
             Mutant::NewMemberReplaysLog => ledger(Bug::None).seeds(37..=200).run(),
             Mutant::ReportsLogAsProgress => ledger(Bug::None).seeds(25..=400).run(),
             Mutant::KeepsOwnInitialState => sum().seeds(22..=200).run(),
+            Mutant::SnapshotDropsParts => sum().duration(BRIEF).seeds(482..=2000).run(),
             _ => ledger(Bug::None).seeds(1..=200).run(),
         };
         let failure = outcome.expect_err(mutant.name());
         println!("{}: seed {}, {}", mutant.name(), failure.seed, failure.message);
+    }
+}
+
+/// The simulator finds each rule of leadership missing, and the same seed passes with the rule.
+#[test]
+fn every_mutant_of_the_leadership() {
+    for mutant in LeadershipMutant::ALL {
+        // Few seeds run the right trial, so each search begins at the first that is known to.
+        let (first_seed, property) = match mutant {
+            LeadershipMutant::HungLeaderStays => (97, "the leader's state machine works"),
+            LeadershipMutant::PrefersLaggingMember => (197, "a successor's state machine works"),
+            LeadershipMutant::SuccessorByLogAlone => (17, "a successor's state machine works"),
+            LeadershipMutant::IgnoresBatchInProgress => (132, "leadership does not cycle"),
+        };
+        LeadershipMutant::activate(Some(*mutant));
+        let simulation = || sum().duration(BRIEF);
+        let failure = simulation().seeds(first_seed..=2000).run().expect_err(mutant.name());
+        println!("{}: seed {}, {}", mutant.name(), failure.seed, failure.message);
+        assert!(failure.message.contains(property));
+        LeadershipMutant::activate(None);
+        simulation().seed(failure.seed).check();
     }
 }

@@ -2,12 +2,10 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Barrier;
-use std::time::Duration;
 
-use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
+use synod::StateMachine;
 use synod::protocol::Raft;
-use synod::{Error, StateMachine};
 
 use crate::site::{Site, leader, until, usual_snapshot};
 
@@ -25,25 +23,25 @@ impl StateMachine for Lengths {
     usual_snapshot!();
 }
 
-/// While two reads hold the leader's state, followers' writes succeed until its backlog is full,
-/// and are then refused.
+/// While two reads hold the leader's state, a follower's writes succeed, also beyond the backlog
+/// that the leader has room for. Another node leads by then.
 #[tokio::test]
-async fn a_stalled_leader_keeps_leading_and_pushes_back() {
-    let (site, timeout) = (Site::with_founders(3), Duration::from_secs(4));
-    let nodes =
-        site.start_each::<Raft, _>(|it| it.request_timeout(timeout), |_| Lengths::default()).await;
+async fn a_stalled_leader_refuses_no_write() {
+    let site = Site::with_founders(3);
+    let nodes = site.start_each::<Raft, _>(|config| config, |_| Lengths::default()).await;
     let place = leader(&nodes).await;
-    let (term, follower) = (nodes[place].status().term, &nodes[(place + 1) % 3]);
+    let follower = &nodes[(place + 1) % 3];
     static TOGETHER: Barrier = Barrier::new(3);
     for node in [nodes[place].clone(), nodes[place].clone()] {
         std::thread::spawn(move || node.read_stale(|_| (TOGETHER.wait(), TOGETHER.wait())));
     }
     TOGETHER.wait();
-    let outcomes = join_all((0..120).map(|_| follower.propose("x".repeat(1 << 20)))).await;
-    let refused = outcomes.iter().filter(|it| **it == Err(Error::Busy)).count();
-    assert!(refused > 0 && outcomes[0].is_ok() && follower.status().term == term, "{outcomes:?}");
+    for _ in 0..120 {
+        follower.propose("x".repeat(1 << 20)).await.unwrap();
+    }
+    assert_ne!(follower.status().leader, Some(nodes[place].status().id));
     TOGETHER.wait();
-    until(async || nodes[place].read(|it| it.0.len()).await == Ok(120 - refused)).await;
+    until(async || nodes[place].read(|it| it.0.len()).await == Ok(120)).await;
     let comparison = follower.compare_states().await.unwrap();
     assert!(
         comparison.digests.len() > 1 && !comparison.differs(),
