@@ -37,7 +37,7 @@ use crate::node::decoding::Decoding;
 use crate::node::machine::SharedMachine;
 use crate::node::service::{StoreService, known_peers};
 use crate::node::space::{self, Sealer};
-use crate::node::{Handle, corruption, housekeeping, scrub, value_repair};
+use crate::node::{Handle, corruption, housekeeping, root_user, scrub, value_repair};
 use crate::open::{OpenedStorage, continue_alone, distrust_state, open, options_of};
 use crate::protocol;
 use crate::replace::{self, join_handler::JoinHandler};
