@@ -169,13 +169,32 @@ class Figures:
         return f"{figure(self.failover(fault, store, 'median_ms'))} ms in the median trial, {figure(worst)} ms in the worst"
 
     def comparison(self) -> Table:
-        """The README's table: what an operator feels. Each row repeats a figure of another page, under the same label."""
-        rows = [["median (range) of all runs", *STORES, "runs"]]
-        for situation, load, metric in [("5,000 Kubernetes nodes", "kube", P99_BESIDE_LIST), ("2 GB", "2gb", MEMORY), ("2 GB", "2gb", RESTART)]:
-            cells = [self.cell(load, store, metric) for store in STORES]
-            rows.append([f"{situation}: {metric.title}", *cells, str(len(self.runs(load, "Synod")))])
-        waits = [self.failover("kill", store, "median_ms") for store in STORES]
-        rows.append(["the leader is killed: a client's wait in the median trial, ms", *map(figure, waits), str(len(waits[0]))])
+        """The README's table: what an operator feels. Each row repeats a figure of another page."""
+
+        def measured(load: str, metric: Metric) -> list[list[float]]:
+            return [self.values(load, store, metric) for store in STORES]
+
+        def waits(fault: str) -> list[list[float]]:
+            return [self.failover(fault, store, "median_ms") for store in STORES]
+
+        values = {
+            "peak rate with 1,000 in flight, puts a second": [self.peak_rates("put", store) for store in STORES],
+            "rate of one client, puts a second": [self.peak_rates("put, one client", store) for store in STORES],
+            f"5,000 Kubernetes nodes: {CPU.title}": measured("kube", CPU),
+            f"5,000 Kubernetes nodes: {MEMORY.title}": measured("kube", MEMORY),
+            f"5,000 Kubernetes nodes: {WRITTEN.title}": measured("kube", WRITTEN),
+            f"2 GB: {MEMORY.title}": measured("2gb", MEMORY),
+            f"2 GB: {RESTART.title}": measured("2gb", RESTART),
+            "the leader is killed: a client's wait, ms": waits("kill"),
+            "the leader is silent (paused): a client's wait, ms": waits("pause"),
+        }
+        rows = [["median (range) of all runs", *STORES, "ratio", "runs"]]
+        for title, (ours, theirs) in values.items():
+            share = ratio(ours, theirs)
+            # Two decimals show a small ratio as zero.
+            if share == "0.00":
+                share = "< 0.01"
+            rows.append([title, figure(ours), figure(theirs), share, str(len(ours))])
         return rows
 
     def build_minutes(self, part: str, step: str) -> str:

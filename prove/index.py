@@ -14,19 +14,17 @@ HEAD = """# Evidence
 
 This page lists what Synod claims, and the last result of each check and [benchmark](#benchmarks). **A result belongs to the commit beside it**, and says
 nothing about later commits. To test the commit that you have, run [`just prove NAME`](../../prove/README.md) with the name beside the result.
-[The register](../../prove/register.toml) has the scripts. The experiments of [the tour](../tour.md) print their own tables and method.
-Times are for two cores, without builds, and include waiting for other checks."""
+[The register](../../prove/register.toml) has the scripts, and [the records](results.json) have each check's result and duration."""
 CHECKS = """## Checks
 
-A check has passed unless it is marked as failed or not run. A result with several names is their sum."""
+A check has passed unless it is marked as failed or not run. A result with several names is their sum.
+Where the gate has a short form of a long check, only the long check's figures are shown."""
 BENCHMARKS = """## Benchmarks
 
 `just prove benchmarks` runs these measurements on [one virtual machine](../figures.md). A benchmark has no goal, and fails only on an error, such as a lost write.
 A result is from one run, unless it gives a number of runs. A figure is the median of all runs and their rounds, with the range in brackets.
-Several commits in one result have the same program.
+Several commits in one result have the same program. Where only a name is shown, the linked page has the result.
 *Steal* is the highest recorded share of CPU time that the host kept from the machine."""
-# The index's column for each tier.
-COLUMNS = {"gate": "the gate", "long": "long check", "benchmarks": "result"}
 
 
 def commits(runs: list[Run]) -> str:
@@ -50,7 +48,7 @@ def result(part: Part, runs: list[Run], computed: dict[str, str]) -> str:
     if part.rounded:
         words = re.sub(NUMBER, lambda number: rounded(float(number[0].replace(",", ""))), words)
     if part.section_has_result:
-        words = "See the page"
+        words = ""
     sentences = [words.removesuffix(".") + "."] if words else []
     failures = [run.failure for run in runs if run.failure]
     if failures:
@@ -64,10 +62,9 @@ def names(parts: list[Part]) -> str:
 
 
 def source(parts: list[Part], records: Records) -> str:
-    """The names of parts that ran on the same commits, with those commits and the time that the parts took together."""
+    """The names of parts that ran on the same commits, with those commits."""
     runs = [run for part in parts for run in records[part.name]]
-    seconds = sum(records[part.name][-1].seconds for part in parts)
-    details = [commits(runs), f"{seconds} s" if seconds < 120 else f"{round(seconds / 60)} min"]
+    details = [commits(runs)]
     if len(runs) > len(parts):
         details.append(f"{len(runs)} runs")
     if stolen := [run.stolen_percent for run in runs if run.stolen_percent]:
@@ -91,7 +88,7 @@ def cell(parts: list[Part], records: Records, computed: dict[str, str]) -> str:
     if total is None:
         summed = []
 
-    lines = [f"{results[part.name]} {source([part], records)}" for part in ran if part not in summed]
+    lines = [f"{results[part.name]} {source([part], records)}".lstrip() for part in ran if part not in summed]
     if summed:
         lines.append(f"{total} {sources(summed, records)}")
     if missing := [part for part in parts if part not in ran]:
@@ -99,17 +96,29 @@ def cell(parts: list[Part], records: Records, computed: dict[str, str]) -> str:
     return "<br>".join(lines)
 
 
+def has_passed(parts: list[Part], records: Records) -> bool:
+    return bool(parts) and all(records[part.name] and not records[part.name][-1].failure for part in parts)
+
+
+def claim_result(parts: list[Part], records: Records, computed: dict[str, str]) -> str:
+    """The results of the parts that share a claim: those of the gate, and then the others."""
+    gate = [part for part in parts if part.tier == "gate"]
+    others = [part for part in parts if part.tier != "gate"]
+    # The gate runs a sample of the long check, so its figures add nothing if both have passed.
+    if has_passed(gate, records) and has_passed(others, records):
+        return f"{cell(others, records, computed)}; {sources(gate, records)}"
+    return "<br>".join(cell(group, records, computed) for group in (gate, others) if group)
+
+
 def topic_table(parts: list[Part], records: Records, computed: dict[str, str]) -> str:
-    """A row for each claim, and a column for each tier that has a part."""
+    """A row for each claim."""
     by_claim: dict[tuple[str, str], list[Part]] = {}
     for part in parts:
         by_claim.setdefault((part.claim, part.limit), []).append(part)
-    tiers = [tier for tier in COLUMNS if any(part.tier == tier for part in parts)]
 
-    rows = [["measurement" if parts[0].is_benchmark else "claim", *(COLUMNS[tier] for tier in tiers)]]
+    rows = [["measurement" if parts[0].is_benchmark else "claim", "result"]]
     for group in by_claim.values():
-        cells = [cell([part for part in group if part.tier == tier], records, computed) for tier in tiers]
-        rows.append([claim(group), *cells])
+        rows.append([claim(group), claim_result(group, records, computed)])
     return markup.table(rows)
 
 

@@ -18,6 +18,9 @@ MARKED = re.compile(r"(<!-- generated: (\S+) -->).*?(<!-- end of \2 -->)", re.DO
 
 def section(part: Part, runs: list[Run]) -> str:
     """The tables of a part, and the commit that they belong to."""
+    if runs and all(run.commit == part.section_outdated and not run.failure for run in runs):
+        record = os.path.relpath(records.file_of(part), Path(part.section).parent)
+        return f"The last run, at commit {index.commits(runs)}, is outdated. [The record]({record}) has its tables."
     with_tables = [run for run in runs if run.tables]
     tables = merge_tables([run.tables for run in with_tables])
     blocks = [markup.table(table) for table in layout.arrange(part, tables)]

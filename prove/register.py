@@ -70,6 +70,7 @@ class Part:
     section_lines: str = r"^\|"
     section_omit: list[str] = field(default_factory=list)
     section_layout: str = ""
+    section_outdated: str = ""
     section_has_result: bool = False
     simulation: bool = False
     reproducible: bool = False

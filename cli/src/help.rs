@@ -7,22 +7,11 @@ use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 /// The commands under the heading "Laboratory".
-const LAB_COMMANDS: &[&str] = &[
-    "simulate",
-    "test",
-    "test-client",
-    "check",
-    "bench",
-    "generals",
-    "cap",
-    "flp",
-    "tickets",
-    "nines",
-    "agreement",
-    "window",
-    "slots",
-    "spam",
-];
+const LAB_COMMANDS: &[&str] = &["simulate", "test", "test-client", "check", "bench", "experiment"];
+
+/// The commands of `synod experiment`. They also work without that word, but are not listed so.
+pub(crate) const EXPERIMENTS: &[&str] =
+    &["cap", "flp", "tickets", "nines", "agreement", "window", "slots", "spam", "generals"];
 
 /// The usage line of the program itself.
 const USAGE: &str = "synod [OPTIONS] [COMMAND]";
@@ -67,7 +56,7 @@ pub(crate) fn missing_lab_command(error: &clap::Error) -> Option<&str> {
 /// Whether a command exists only with the feature `lab`. Two such commands are listed under "Start
 /// here".
 fn needs_lab(command: &str) -> bool {
-    LAB_COMMANDS.contains(&command) || ["tour", "play"].contains(&command)
+    [LAB_COMMANDS, EXPERIMENTS, &["tour", "play"]].iter().any(|names| names.contains(&command))
 }
 
 /// Whether a usage error is about the arguments of `synod` itself, and not about those of a
@@ -105,11 +94,16 @@ mod tests {
         root
     }
 
+    /// The commands that the help should list.
+    fn listed(root: &Command) -> impl Iterator<Item = &Command> {
+        root.get_subcommands().filter(|command| !command.is_hide_set())
+    }
+
     /// Every command is in exactly one group, and the groups name no other.
     #[test]
     fn every_command_has_a_group() {
         let root = root();
-        let mut commands: Vec<&str> = root.get_subcommands().map(Command::get_name).collect();
+        let mut commands: Vec<&str> = listed(&root).map(Command::get_name).collect();
         let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();
         grouped.retain(|name| cfg!(feature = "lab") || !needs_lab(name));
         commands.sort_unstable();
@@ -128,6 +122,7 @@ mod tests {
         for (line, expected) in [
             ("synod simulate --seed=1", Some("simulate")),
             ("synod help play", Some("play")),
+            ("synod cap", Some("cap")),
             ("synod lease check", None),
             ("synod nonsense", None),
         ] {
@@ -140,7 +135,7 @@ mod tests {
     #[test]
     fn every_command_has_one_line() {
         let help = group_commands(root()).term_width(100).render_help().to_string();
-        for command in root().get_subcommands() {
+        for command in listed(&root()) {
             let start = format!("  {} ", command.get_name());
             let lines: Vec<&str> = help.lines().filter(|line| line.starts_with(&start)).collect();
             let about = command.get_about().expect("a description").to_string();

@@ -5,7 +5,10 @@
 
 #[cfg(feature = "lab")]
 mod bench;
+#[cfg(feature = "lab")]
+mod experiment;
 mod help;
+mod serve_flags;
 mod spelling;
 
 use std::ffi::OsString;
@@ -63,8 +66,10 @@ enum Command {
     Play(synod_play::Options),
     #[cfg(feature = "lab")]
     Tour(synod_claims::tour::Options),
+    /// Test one claim of the textbooks, such as CAP, FLP or the Byzantine generals
     #[cfg(feature = "lab")]
-    Generals(synod_simulate::GeneralsOptions),
+    #[command(subcommand)]
+    Experiment(experiment::Experiment),
     Contract(contract::Options),
     Keygen(keygen::Options),
     #[cfg(feature = "lab")]
@@ -75,9 +80,10 @@ enum Command {
     Witness(witness::Options),
     #[command(flatten)]
     Client(synod_ctl::Command),
+    // Earlier releases had a command for each experiment. `command` hides these names.
     #[command(flatten)]
     #[cfg(feature = "lab")]
-    Claim(synod_claims::Command),
+    BareExperiment(experiment::Experiment),
     /// Print shell completions
     Completions {
         /// The shell
@@ -121,6 +127,8 @@ fn command() -> clap::Command {
             command.args(&flags)
         } else if LEGACY_COMMANDS.contains(&name) {
             command.args(legacy.clone().map(|flag| flag.clone().hide(true)))
+        } else if help::EXPERIMENTS.contains(&name) {
+            command.hide(true)
         } else {
             command
         }
@@ -128,7 +136,7 @@ fn command() -> clap::Command {
 }
 
 fn parse(words: Vec<OsString>) -> Cli {
-    let mut command = command();
+    let mut command = serve_flags::with_help(command());
     command.build();
     let words = words::rewrite(&command, words, Dialect::Synod);
     let words = spelling::normalize_protocols(&command, words);
@@ -215,10 +223,11 @@ fn main() -> ExitCode {
         Command::Client(synod_ctl::Command::Version) => synod_ctl::version(VERSION),
         Command::Client(command) => synod_ctl::run(&cli.target, &command),
         #[cfg(feature = "lab")]
-        Command::Claim(command) => synod_claims::run(&command),
+        Command::Experiment(chosen) | Command::BareExperiment(chosen) => experiment::run(&chosen),
         Command::Completions { shell } => {
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut command(), "synod", &mut script);
+            let mut command = serve_flags::with_flags(command());
+            clap_complete::generate(shell, &mut command, "synod", &mut script);
             synod_ctl::print::plain(&script);
             ExitCode::SUCCESS
         }
@@ -230,11 +239,9 @@ fn main() -> ExitCode {
         #[cfg(feature = "lab")]
         Command::TestClient(args) => synod_test_client::run(&args),
         #[cfg(feature = "lab")]
-        Command::Play(options) => synod_play::run(&options),
+        Command::Play(options) => synod_play::run(&options, synod_claims::tour::lessons_on),
         #[cfg(feature = "lab")]
         Command::Tour(options) => synod_claims::tour::run(&options),
-        #[cfg(feature = "lab")]
-        Command::Generals(options) => synod_simulate::run_generals(&options),
         Command::Contract(options) => contract::run(&options),
         #[cfg(feature = "lab")]
         Command::Check { cluster: Some(check), .. } => synod_ctl::run_check(&cli.target, &check),
@@ -247,7 +254,7 @@ fn main() -> ExitCode {
 /// Writes a page for the program and for each of its commands.
 fn man(directory: &Path) -> ExitCode {
     let written = std::fs::create_dir_all(directory)
-        .and_then(|()| clap_mangen::generate_to(command(), directory));
+        .and_then(|()| clap_mangen::generate_to(serve_flags::with_flags(command()), directory));
     match written {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -66,7 +66,7 @@ fn normalize_list(list: &str) -> String {
 
 /// An unknown name stays as it is, so that the command's error quotes what was typed.
 fn normalize_name(typed: &str) -> String {
-    // `synod cap` names a variant after a space, as in `primary-backup async`.
+    // `synod experiment cap` names a variant after a space, as in `primary-backup async`.
     if let Some((protocol, variant)) = typed.split_once(' ')
         && let Some(protocol) = protocol_name(protocol)
     {

@@ -45,6 +45,12 @@ class MediansTest(unittest.TestCase):
         self.assertEqual(figures.cell("kube", "Synod", LIST), "5, in 1 of 3 runs")
         self.assertEqual(figures.values("kube", "Synod", MEMORY), [3])
 
+    def test_the_readme_shows_both_kinds_of_failover_with_their_ratios(self) -> None:
+        waits = {("kill", "Synod"): 7, ("kill", "etcd"): 7000, ("pause", "Synod"): 300, ("pause", "etcd"): 600}
+        results = [{"fault": fault, "store": store, "median_ms": wait} for (fault, store), wait in waits.items()]
+        table = Figures({"failover-table": [Run("commit", "date", 1, "", data={"results": results})]}).comparison()
+        self.assertEqual([row[1:4] for row in table[-2:]], [["7", "7,000", "< 0.01"], ["300", "600", "0.50"]])
+
     def test_a_store_fell_behind_only_if_writes_were_not_sent(self) -> None:
         verdicts = {
             (): "Synod was not measured",

@@ -95,7 +95,7 @@ class RunnerTest(unittest.TestCase):
         self.assertEqual(self.prove(0, "long"), ["a"])
         self.assertEqual(self.prove(0), ["a", "b"])
         self.assertEqual(self.prove(0, "benchmarks"), ["c"])
-        self.assertRegex(self.read(INDEX), r"\| It got 10 apples\. `a-gate`.*\| It got 1,000 apples\. `a` ")
+        self.assertRegex(self.read(INDEX), r"\| It got 1,000 apples\. `a` \(`\w+`\); `a-gate` \(`\w+`\) \|")
         self.assertIn("| got 1000 | x |", self.read(PAGE))
 
     def test_a_later_commit_changes_no_record_and_no_page(self) -> None:
@@ -288,6 +288,23 @@ class RunnerTest(unittest.TestCase):
         self.prove(1, "a", "b", "c")
         row = r"\*\*Failed:\*\* exit status 1.*`c` .*It got 5 apples\. `a`, `b` .*\*\*Not run yet:\*\* `d` \|"
         self.assertRegex(self.read(INDEX), row)
+
+    def test_a_long_check_hides_no_failure_of_the_gate(self) -> None:
+        self.commit(part("a", "echo got {size}; test {size} = 1000", tier="long", size=1000, gate={"size": 10}))
+        self.prove(0, "long")
+        self.prove(1)
+        self.assertRegex(self.read(INDEX), r"\*\*Failed:\*\* exit status 1.*`a-gate`.*It got 1,000 apples")
+
+    def test_an_outdated_table_returns_with_the_next_run(self) -> None:
+        self.write(PAGE, "<!-- generated: a --><!-- end of a -->")
+        first = self.commit(part("a", "echo '| got 4 | x |'", section=PAGE))
+        self.prove(0)
+        self.commit(part("a", "echo '| got 5 | x |'", section=PAGE, section_outdated=first))
+        self.prove(0, "--index")
+        self.assertIn("[The record](results.json)", self.read(PAGE))
+        self.assertNotIn("got 4", self.read(PAGE))
+        self.prove(0)
+        self.assertIn("| got 5 | x |", self.read(PAGE))
 
     def test_a_result_in_a_section_is_not_repeated_but_a_failure_is(self) -> None:
         self.write(PAGE, "<!-- generated: a --><!-- end of a -->")

@@ -52,6 +52,48 @@ fn help_helps() {
     }
 }
 
+/// Each flag of `serve --help` is also in `help serve`, in the man page and in the completions.
+#[test]
+fn the_servers_flags_are_listed_everywhere() {
+    let (_, help) = synod(&["serve", "--help"]);
+    assert_eq!(synod(&["help", "serve"]).1.trim_end(), help.trim_end());
+    let listed = help.lines().filter_map(|line| line.strip_prefix("  --")?.split(' ').next());
+    let flags: Vec<&str> = listed.collect();
+    assert!(flags.contains(&"listen-client-urls") && flags.contains(&"replication"), "{help}");
+
+    let directory = tempfile::tempdir().expect("a directory");
+    assert!(synod(&["man", &directory.path().to_string_lossy()]).0);
+    let page = std::fs::read_to_string(directory.path().join("synod-serve.1")).expect("a page");
+    let page = page.replace("\\-", "-");
+    let (_, completions) = synod(&["completions", "fish"]);
+    let of_serve = |line: &&str| line.contains("using_subcommand serve\"");
+    let completions: String = completions.lines().filter(of_serve).collect();
+    for flag in flags {
+        assert!(page.contains(&format!("--{flag}\\fR")), "the man page lacks --{flag}");
+        assert!(completions.contains(&format!(" -l {flag} ")), "the completions lack --{flag}");
+    }
+}
+
+/// The experiments are listed under one command, and their old names do the same.
+#[test]
+fn experiments_keep_their_old_names() {
+    let (_, commands) = synod(&["--help"]);
+    let (_, experiments) = synod(&["experiment", "--help"]);
+    assert!(commands.contains("\n  experiment "), "{commands}");
+    for name in
+        ["cap", "flp", "tickets", "nines", "agreement", "window", "slots", "spam", "generals"]
+    {
+        let line = format!("\n  {name} ");
+        assert!(experiments.contains(&line) && !commands.contains(&line), "{name}");
+        let (_, new) = synod(&["experiment", name, "--help"]);
+        let (_, old) = synod(&[name, "--help"]);
+        assert_eq!(new.replacen("synod experiment ", "synod ", 1), old);
+    }
+    let new = synod(&["experiment", "spam", "--bits", "10", "--budget", "10000"]);
+    assert!(new.0, "{}", new.1);
+    assert_eq!(new, synod(&["spam", "--bits", "10", "--budget", "10000"]));
+}
+
 /// One error for each command: it fails with a message that names the fault or the remedy.
 #[test]
 fn wrong_arguments_are_explained() {

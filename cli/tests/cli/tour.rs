@@ -68,7 +68,7 @@ fn the_tour_and_its_commands_fit_a_terminal() {
     assert!(experiments.len() >= 12, "{experiments:?}");
     for line in experiments {
         let mut arguments: Vec<&str> = line.split(' ').collect();
-        if arguments[0] == "nines" {
+        if arguments[1] == "nines" {
             // Fewer faults print the same tables sooner.
             arguments.extend(["--rate", "pause=2", "--rate", "upgrade=1"]);
         }
@@ -170,7 +170,7 @@ fn names(value: &Value) -> Vec<&str> {
     }
 }
 
-/// Every stop links to a lesson that the playground has.
+/// A stop links only to lessons that the playground has, and to none if no lesson has its topic.
 #[test]
 fn every_linked_lesson_exists() {
     let mut playground = Process::piped(Command::new(SYNOD).args(["play", "--port", "0"]));
@@ -185,11 +185,19 @@ fn every_linked_lesson_exists() {
 
     let sections: Vec<&str> = PAGE.split("<section").skip(1).collect();
     assert!(sections.len() > 20, "{} stops", sections.len());
+    let mut without_lesson = Vec::new();
     for section in &sections {
-        let (_, link) = section.split_once("href=\"play.html#lesson=").expect("a link to a lesson");
-        let (lesson, _) = link.split_once('"').expect("the end of the link");
-        assert!(lessons.contains(&lesson), "the playground has no lesson {lesson}: {lessons:?}");
+        let links: Vec<&str> = section.split("href=\"play.html#lesson=").skip(1).collect();
+        for link in &links {
+            let (lesson, _) = link.split_once('"').expect("the end of the link");
+            assert!(lessons.contains(&lesson), "there is no lesson {lesson}: {lessons:?}");
+        }
+        if links.is_empty() {
+            let (_, rest) = section.split_once("id=\"").expect("the stop's topic");
+            without_lesson.extend(rest.split('"').next());
+        }
     }
+    assert_eq!(without_lesson, ["spam", "throughput", "nines"]);
 
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("log.html").display().to_string();
@@ -204,6 +212,8 @@ fn every_linked_lesson_exists() {
         ("raft", "raft-stale-candidate"),
         ("compaction", "raft-snapshot"),
         ("pbft", "pbft-quorum"),
+        ("flp", "paxos-duel"),
+        ("slots", "multipaxos-gaps"),
     ] {
         let section = sections.iter().find(|it| it.contains(&format!("id=\"{topic}\">")));
         assert!(section.expect(topic).contains(&format!("#lesson={lesson}\"")), "{topic}");

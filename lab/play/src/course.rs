@@ -52,6 +52,7 @@ const FILES: &[(&str, &[(&str, &str)])] = chapters! {
     "Paxos": "paxos" "paxos-prepare" "multipaxos";
     "Raft": "raft" "raft-log" "raft-stale-candidate" "raft-old-term" "raft-stale-leader"
         "raft-members" "raft-snapshot";
+    "Paxos and Raft compared": "paxos-duel" "multipaxos-gaps" "raft-gaps";
     "When replicas lie": "pbft" "pbft-quorum" "pbft-view-change" "pow";
 };
 

@@ -138,8 +138,11 @@ fn draw_frame<S: Shown>(
 ) -> Frame {
     let mut nodes: Vec<ReplicaView> =
         cluster.nodes.keys().map(|id| draw_replica::<S>(cluster, *id)).collect();
-    // This marks the entries that another replica's decision will overwrite, and shortens the logs.
-    replicas::finish_logs::<S>(&mut nodes);
+    // Without agreement a decision dooms nothing: the rival entry may well win.
+    if !cluster.is_agreement_void() {
+        replicas::mark_doomed::<S>(&mut nodes);
+    }
+    replicas::shorten_logs(&mut nodes);
     let effects = effects.lines().take(EFFECTS_MAX).map(shorten).collect();
     let flights = cluster.flights.iter().map(draw_packet);
     Frame {
@@ -258,6 +261,19 @@ mod tests {
         assert!(last_frame("pbft", "cluster 4\nrun 50ms").nodes[1].timer.is_none());
         let waiting = last_frame("pbft", "cluster 4\nrun 50ms\ncrash n1\nsubmit n2 x\nsettle");
         assert!(waiting.nodes[1].timer.is_some());
+    }
+
+    /// `count-copies` is refused where it would break no rule.
+    #[test]
+    fn counting_copies_needs_a_leader_with_an_old_entry() {
+        for protocol in ["raft", "multipaxos"] {
+            let play = protocols::find(protocol).expect("a protocol").play;
+            for node in ["n1", "n2"] {
+                let script = format!("cluster 3\ntimeout n1\nsettle\ncount-copies {node}");
+                let error = play(&script, 0, &WHYS).error.expect("all entries are decided");
+                assert!(error.problem.starts_with("nothing to count"), "{protocol}, {node}");
+            }
+        }
     }
 
     /// `forge` changes a message in flight so that a safety rule has no effect, such as the log

@@ -38,4 +38,4 @@ pub mod wasm;
 mod whys;
 
 #[cfg(not(target_family = "wasm"))]
-pub use command::{Options, run};
+pub use command::{Options, TopicLessons, run};

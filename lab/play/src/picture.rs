@@ -93,7 +93,7 @@ pub(crate) enum CellState {
     /// The replica knows that the entry is decided.
     Decided,
     /// The entry has lost its position: some replica has decided a different entry there. A block
-    /// is doomed while it is not on its replica's best chain.
+    /// is never doomed, because its fork can still win.
     Doomed,
 }
 

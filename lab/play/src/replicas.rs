@@ -6,7 +6,7 @@
 //!
 //! 1. [`draw`] looks at one replica. It builds the log from the records on the disk, so a replica
 //!    that is down has a log too. The protocol `S` says what each record does to the picture.
-//! 2. [`finish_logs`] compares all logs, which shows what no single replica knows. For example, if
+//! 2. [`mark_doomed`] compares all logs, which shows what no single replica knows. For example, if
 //!    n1 has decided `x` at position 3, then the undecided `y` at position 3 of n2 is *doomed*: it
 //!    will be overwritten.
 
@@ -26,7 +26,7 @@ const CELLS_MAX: usize = 24;
 /// a crash would lose the `pending` ones.
 ///
 /// The view has no faults, no applied commands and no timer: only the caller knows those. Its log
-/// is complete, until `finish_logs` shortens it and sets `hidden`.
+/// is complete, until `shorten_logs` cuts it and sets `hidden`.
 pub(crate) fn draw<'a, S: Shown, M: Machine>(
     id: NodeId,
     replica: Option<&Replica<M>>,
@@ -41,7 +41,7 @@ pub(crate) fn draw<'a, S: Shown, M: Machine>(
     for record in pending {
         S::draw(record.typed(), &mut picture);
     }
-    // A blockchain uses this to move its best chain to the main branch, and to doom the forks.
+    // A blockchain uses this to move its best chain to the main branch.
     S::finish(replica.map(|replica| replica.protocol().typed()), &mut picture);
 
     let mut status = ReplicaStatus { promise: picture.promise, ..ReplicaStatus::default() };
@@ -92,16 +92,8 @@ fn role_name(role: Role) -> String {
     name
 }
 
-/// Marks the doomed entries, and then cuts each log down to its latest cells. In the other order, a
-/// long log would already have lost the decisions that doom the entries of a short one.
-pub(crate) fn finish_logs<S: Shown>(replicas: &mut [ReplicaView]) {
-    // `SCRIPTS` is the order of entries that the protocol guarantees at every moment. In causal
-    // broadcast and proof of work it is not total: replicas may rightly hold different entries at
-    // one position, so one replica's decision dooms no entry of another replica.
-    let has_total_order = S::SCRIPTS == Order::Total;
-    if has_total_order {
-        mark_doomed::<S>(replicas);
-    }
+/// Cuts each log down to its latest cells.
+pub(crate) fn shorten_logs(replicas: &mut [ReplicaView]) {
     for replica in replicas {
         let log = &mut replica.log;
         log.hidden = log.cells.len().saturating_sub(CELLS_MAX);
@@ -110,17 +102,26 @@ pub(crate) fn finish_logs<S: Shown>(replicas: &mut [ReplicaView]) {
 }
 
 /// Marks each undecided entry at whose position some replica has decided a different entry.
-fn mark_doomed<S: Shown>(replicas: &mut [ReplicaView]) {
+///
+/// Call this before [`shorten_logs`], or a long log would already have lost the decisions that doom
+/// the entries of a short one.
+pub(crate) fn mark_doomed<S: Shown>(replicas: &mut [ReplicaView]) {
+    // `SCRIPTS` is the order of entries that the protocol guarantees at every moment. In causal
+    // broadcast and proof of work it is not total: replicas may rightly hold different entries at
+    // one position, so one replica's decision dooms no entry of another replica.
+    if S::SCRIPTS != Order::Total {
+        return;
+    }
     let mut decided_at: BTreeMap<u64, Cell> = BTreeMap::new();
     for cell in replicas.iter().flat_map(|replica| &replica.log.cells) {
-        if cell.branch == MAIN_BRANCH && cell.state == CellState::Decided {
+        if cell.state == CellState::Decided {
             decided_at.insert(cell.at, cell.clone());
         }
     }
     for cell in replicas.iter_mut().flat_map(|replica| &mut replica.log.cells) {
-        // `S::finish` has already marked the blocks of forks. A decided entry stays decided even if
-        // another replica has decided differently, so that the page shows both decisions.
-        if cell.branch != MAIN_BRANCH || cell.state == CellState::Decided {
+        // A decided entry stays decided even if another replica has decided differently, so that
+        // the page shows both decisions.
+        if cell.state == CellState::Decided {
             continue;
         }
         let Some(decided) = decided_at.get(&cell.at) else { continue };

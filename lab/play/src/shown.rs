@@ -113,6 +113,18 @@ impl Shown for Simulated<MultiPaxos> {
             multipaxos::Record::Life(_) => {}
         }
     }
+
+    /// Records and status report decisions only up to the first open position. The leader also
+    /// knows which later positions are decided.
+    fn finish(protocol: Option<&MultiPaxos>, picture: &mut Picture) {
+        let Some(protocol) = protocol else { return };
+        for cell in picture.cells.values_mut() {
+            let at = Index(cell.at);
+            if at > protocol.decided() && protocol.is_chosen(at) {
+                cell.state = CellState::Decided;
+            }
+        }
+    }
 }
 
 /// Basic Paxos has no leader to watch, so it has no `election_timer`.
@@ -307,12 +319,6 @@ impl Shown for Simulated<Pow> {
             },
         };
         move_chain_to_main_branch(picture, tip);
-        // All other blocks are on forks that have lost, at least for now.
-        for cell in picture.cells.values_mut() {
-            if cell.branch != MAIN_BRANCH {
-                cell.state = CellState::Doomed;
-            }
-        }
     }
 }
 

@@ -64,10 +64,14 @@ fn each_protocol_has_its_own_experiment_with_the_same_result_twice() {
     }
 }
 
-/// The demo tells repeated values apart, so the verdict stays as strong as it was the first time.
+/// A plain demo suggests the README's experiment. It tells repeated values apart, so the verdict
+/// stays as strong as it was the first time.
 #[test]
 fn the_readme_can_be_typed_twice() {
-    let (shell, _) = demo("");
+    let (shell, greeting) = demo("");
+    assert_eq!(experiment(&greeting), README);
+    assert_has(&greeting.join("\n"), "synod tour\n");
+    assert_has(&greeting.join("\n"), "synod play\n");
     for _ in 0..2 {
         assert_eq!(
             results(&shell, &README),
@@ -75,6 +79,25 @@ fn the_readme_can_be_typed_twice() {
         );
     }
     assert_has(&shell.run("synod demo history"), r#""value":"free #2""#);
+    // Nobody has read "sold", and its second write is no reason for a warning.
+    let report = shell.run("synod demo check");
+    assert!(!report.contains("warning"), "{report}");
+}
+
+/// The manual says that an eventual read would make Alice miss her own write.
+#[test]
+fn alice_misses_her_own_write_with_an_eventual_read() {
+    let (shell, _) = demo("");
+    let page = include_str!("../../../../docs/demo.md");
+    let commands = page.lines().filter_map(|line| line.strip_prefix("$ "));
+    for command in commands.skip(1).take_while(|command| !command.starts_with("synod get ")) {
+        shell.run(command);
+    }
+    shell.run("synod get seat --member m3 --consistency eventual --session alice");
+    shell.run("synod demo heal");
+    let report = shell.run("synod demo check");
+    let level = report.lines().find(|line| line.trim().starts_with("sequentially consistent  "));
+    assert!(level.is_some_and(|line| line.contains("  no")), "{report}");
 }
 
 #[test]

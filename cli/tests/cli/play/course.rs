@@ -26,16 +26,32 @@ fn outside_the_window(browser: &mut Browser, selector: &str) -> Value {
 }
 
 #[test]
-fn a_lesson_is_opened_by_its_name() {
-    let playground = Playground::start_with("Raft-Log");
-    assert!(playground.address.ends_with("/#lesson=raft-log"), "{}", playground.address);
-
-    let output =
-        Command::new(SYNOD).args(["play", "zab", "--port", "0"]).output().expect("synod runs");
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(2), "{errors}");
-    assert!(errors.contains("there is no lesson `zab`"), "{errors}");
-    assert!(errors.contains("  pbft-quorum ") && errors.contains("Start here"), "{errors}");
+fn a_lesson_is_opened_by_its_name_number_or_topic() {
+    for (typed, lesson) in [
+        ("Raft-Log", "raft-log"),
+        ("19", "raft-old-term"),
+        ("log", "raft-log"),
+        ("log compaction", "raft-snapshot"),
+        ("线性一致性", "linearizable"),
+        ("duelling proposers", "paxos-duel"),
+        ("slots", "multipaxos-gaps"),
+        ("figure 8", "raft-old-term"),
+    ] {
+        let playground = Playground::start_with(typed);
+        let address = &playground.address;
+        assert!(address.ends_with(&format!("/#lesson={lesson}")), "{typed}: {address}");
+    }
+    for (typed, expected) in [
+        ("zab", "there is no lesson `zab`"),
+        ("0", " 1  start "),
+        ("99", "  pbft-quorum "),
+        ("nines", "`synod tour nines`"),
+    ] {
+        let output =
+            Command::new(SYNOD).args(["play", typed, "--port", "0"]).output().expect("synod runs");
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(2) && errors.contains(expected), "{typed}: {errors}");
+    }
 }
 
 /// Each lesson that defines a level has an allowed and a forbidden history, and the checker agrees.
@@ -187,6 +203,34 @@ fn a_message_says_what_it_means() {
     }
 }
 
+/// Presses a key. `text` is what it types.
+fn press(browser: &mut Browser, key: &str, code: u32, text: &str) {
+    for kind in ["keyDown", "keyUp"] {
+        let event = json!({"type": kind, "key": key, "windowsVirtualKeyCode": code, "text": text});
+        browser.call("Input.dispatchKeyEvent", event);
+    }
+}
+
+/// The keyboard opens a message. A false one says what it claims, and what is true.
+#[test]
+fn the_keyboard_opens_a_false_message() {
+    let Some((playground, mut browser)) = visit(1280, 800) else { return };
+    reduce_motion(&mut browser);
+    browser.open(&format!("{}/#lesson=pbft-view-change", playground.address));
+    browser.until("Boolean(stage.frame)");
+    browser.eval("onward().then(onward).then(() => $('nodes').lastChild.firstChild.focus())");
+    press(&mut browser, "Tab", 9, "");
+    press(&mut browser, "Enter", 13, "\r");
+    for selector in ["#menu", "#false-messages"] {
+        let claim = text_of(&mut browser, &format!("{selector} .claim"));
+        let truth = text_of(&mut browser, &format!("{selector} .truth"));
+        assert!(claim.contains("I keep: an empty entry."), "{claim}");
+        assert!(truth.contains("I keep: x."), "{truth}");
+    }
+    press(&mut browser, "Escape", 27, "");
+    assert_eq!(browser.eval("document.activeElement.parentElement.id"), json!("messages"));
+}
+
 /// Takes the whole course, and returns the number of explanations that it reached and the problems
 /// on the way. The loop runs in the page, because a round trip to the browser for each check would
 /// take minutes on a busy machine.
@@ -203,6 +247,15 @@ const TAKE_THE_COURSE: &str = r##"(async () => {
         check(document.documentElement.scrollWidth <= innerWidth, "the page is too wide");
         check(!$("problem").textContent, $("problem").textContent);
         check(currentStep() > game.lesson.question_step || !document.querySelector("#logs .doomed"), "an entry is crossed out early");
+        if (game.at === endOfStep(game.lesson.question_step)) {
+            const height = $("logs").getBoundingClientRect().bottom - $("quiz").getBoundingClientRect().top;
+            // A small phone is 667 px high, and the controls take 77 px.
+            check(height <= 590, "the logs are far from the question");
+        }
+        for (const { text, truth } of stage.frame.flights.filter((flight) => flight.truth)) {
+            const words = (message) => messageMeaning(message, game.protocol) || messageLabel(message);
+            check(words(text) !== words(truth), `a false message reads like the true one: ${text}`);
+        }
         const isExplained = $("progress").textContent === "Explanation";
         check($("game").textContent.includes(game.lesson.answer.split("\n")[0]) === isExplained, "the explanation is misplaced");
         if (isExplained) explanations += 1;
@@ -211,7 +264,8 @@ const TAKE_THE_COURSE: &str = r##"(async () => {
     return { explanations, problems };
 })()"##;
 
-/// At every step the controls are in sight, and the page shows nothing of the answer too early.
+/// At every step the controls are in sight, and the page shows nothing of the answer too early. A
+/// question and the logs fit one small screen, and a false message can be told from the true one.
 #[test]
 fn the_course_fits_a_laptop_and_a_phone() {
     let Some((playground, mut browser)) = visit(1280, 800) else { return };

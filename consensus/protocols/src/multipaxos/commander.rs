@@ -227,31 +227,34 @@ impl MultiPaxos {
 
     /// Decides consecutive slots, as far as a quorum has accepted them.
     pub(super) fn advance_decided(&mut self, out: &mut Output<Self>) {
+        while self.is_chosen(self.decided.next()) {
+            self.decide(self.decided.next(), out);
+        }
+    }
+
+    /// Whether this replica is the leader, and knows that a quorum has accepted its proposal for
+    /// the undecided slot `at`. The value is then final, even if an earlier slot is still open.
+    #[must_use]
+    pub fn is_chosen(&self, at: Index) -> bool {
+        let Part::Leader(leading) = &self.part else { return false };
+        if at >= leading.next {
+            return false;
+        }
         // The leader's own copy counts like any other: once it would survive a crash.
         let own = self.disk.durable_index();
         mutant!(self, CountsItselfEarly => let own = self.prefix);
-        loop {
-            let at = self.decided.next();
-            let Part::Leader(leading) = &self.part else { return };
-            if at >= leading.next {
-                return;
-            }
-            // Look up the voters for each slot, because the previous slot may have changed them.
-            let members: &Members = self.slots.members();
-            mutant!(self, CountsOldMembers => let members = leading.first_members());
-            let accepted = |node| {
-                let has_accepted = match leading.peers.get(&node) {
-                    Some(peer) => peer.has_accepted(at),
-                    None => node == self.id && own >= at,
-                };
-                // An acceptor that has not accepted yet has not refused either.
-                has_accepted.then_some(true)
+        // Look up the voters for each slot, because the previous slot may have changed them.
+        let members: &Members = self.slots.members();
+        mutant!(self, CountsOldMembers => let members = leading.first_members());
+        let accepted = |node| {
+            let has_accepted = match leading.peers.get(&node) {
+                Some(peer) => peer.has_accepted(at),
+                None => node == self.id && own >= at,
             };
-            if quorum::joint_vote(members, accepted) != Outcome::Won {
-                return;
-            }
-            self.decide(at, out);
-        }
+            // An acceptor that has not accepted yet has not refused either.
+            has_accepted.then_some(true)
+        };
+        quorum::joint_vote(members, accepted) == Outcome::Won
     }
 
     /// Sends every peer the values that it lacks, within its window.

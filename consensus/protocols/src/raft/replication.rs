@@ -406,6 +406,19 @@ impl Raft {
         }
     }
 
+    /// Makes the mistake of figure 8 once: commits whatever a quorum has on disk, even an entry of
+    /// an earlier term. Returns whether the commit index has advanced.
+    ///
+    /// Only the simulator's script command `count-copies` calls this, so that the course can show
+    /// the harm. No option, message or other input leads here.
+    #[doc(hidden)]
+    pub fn commit_by_counting_copies(&mut self) -> bool {
+        let reached = self.quorum_index(self.disk.durable_index());
+        let Some(reached) = reached.filter(|reached| *reached > self.commit) else { return false };
+        self.commit = reached;
+        true
+    }
+
     /// The last index that a quorum has on disk, if the leader's own disk has reached `own`.
     fn quorum_index(&self, own: Index) -> Option<Index> {
         let Part::Leader(leading) = &self.part else { return None };

@@ -406,6 +406,12 @@ impl<M: Machine> Replica<M> {
         &*self.protocol
     }
 
+    /// The protocol, for a script that breaks one of its rules on purpose.
+    #[doc(hidden)]
+    pub fn protocol_mut(&mut self) -> &mut dyn AnyProtocol {
+        &mut *self.protocol
+    }
+
     /// The type of the protocol, which decodes its messages.
     pub fn protocol_type(&self) -> &'static ProtocolType {
         self.protocol_type

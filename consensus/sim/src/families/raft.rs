@@ -47,8 +47,8 @@ impl Family for Simulated<Raft> {
             // The candidate claims an entry of the term that it asks for. No voter has a newer one,
             // so the comparison of logs (5.4.1) always passes.
             Message::RequestVote { term, last, .. } => last.term = *term,
-            // A copy of the last entry of an earlier term also counts for the leader's first entry,
-            // so the leader commits the earlier entry by counting its copies (5.4.2).
+            // The leader counts a copy that does not exist, so it may commit an entry that no
+            // quorum has (5.3).
             Message::Appended { matched, .. } => *matched = matched.next(),
             // A reply from before a read confirms that read (section 8).
             Message::HeartbeatAck { round, .. } => *round += 1,

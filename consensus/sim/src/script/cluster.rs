@@ -51,6 +51,8 @@ pub struct Cluster {
     pub inputs_max: u64,
     /// Checks the safety properties. Only the cluster of a [`Runner`](super::Runner) has an oracle.
     pub(super) oracle: Option<Oracle>,
+    /// Whether the script has broken a safety rule: by a mutant, `forge` or `count-copies`.
+    pub(super) is_rule_broken: bool,
 }
 
 /// A replica with its disk.
@@ -150,7 +152,15 @@ impl Cluster {
             inputs: 0,
             inputs_max: u64::MAX,
             oracle: None,
+            is_rule_broken: false,
         }
+    }
+
+    /// Whether replicas may decide different entries at one position, because the script has broken
+    /// a safety rule, or has made more replicas faulty than the protocol tolerates.
+    #[must_use]
+    pub fn is_agreement_void(&self) -> bool {
+        self.is_rule_broken || self.oracle.as_ref().is_some_and(Oracle::is_agreement_void)
     }
 
     /// Starts a replica with its disk; a new replica has an empty one.

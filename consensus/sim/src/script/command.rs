@@ -7,6 +7,7 @@ use bytes::Bytes;
 use synod_core::{
     Change, Command, Hint, Index, Members, NodeId, Order, ProtocolType, Status, Time,
 };
+use synod_protocols::raft::Raft;
 
 use super::cluster::Cluster;
 use super::guarantees::Guarantees;
@@ -171,6 +172,7 @@ impl CommandLine<'_> {
         let mut cluster = Cluster::new(runner.protocol, options, members, seed, snapshot_every);
         cluster.oracle = Some(Oracle::new(guarantees));
         cluster.transfer = transfer;
+        cluster.is_rule_broken = self.words.iter().any(|(_, word)| word.starts_with("mutant="));
         for id in everybody {
             cluster.start(id);
         }
@@ -206,6 +208,7 @@ impl CommandLine<'_> {
             }
             "deliver" | "drop" | "double" | "delay" | "flights" => self.packets(cluster)?,
             "forge" => self.forge(cluster)?,
+            "count-copies" => self.count_copies(cluster)?,
             "sync" => {
                 for id in self.nodes(1, cluster)? {
                     cluster.sync(id);
@@ -323,6 +326,24 @@ impl CommandLine<'_> {
                 return Err(self.error_at(0, &problem));
             }
         }
+        Ok(())
+    }
+
+    /// Runs `count-copies NODE`. The leader does not count as faulty, so the oracle reports the
+    /// harm that its mistake does.
+    fn count_copies(&self, cluster: &mut Cluster) -> Result<(), ScriptError> {
+        let id = self.node(1, cluster)?;
+        let mut has_committed = false;
+        cluster.with(id, |replica, _| {
+            let raft = replica.protocol_mut().as_any_mut().downcast_mut::<Raft>();
+            has_committed = raft.is_some_and(Raft::commit_by_counting_copies);
+        });
+        if !has_committed {
+            let problem = "nothing to count: expected a leader of Raft, which knows that a majority \
+                           stores an undecided entry of an earlier term";
+            return Err(self.error_at(1, problem));
+        }
+        cluster.is_rule_broken = true;
         Ok(())
     }
 

@@ -28,6 +28,7 @@
 //! | `double [FROM -> TO] [KIND] [#N] [max=N]` | duplicates them |
 //! | `delay [FROM -> TO] [KIND] [#N] [max=N] DURATION` | holds them back for that time, during which only `#N` selects them |
 //! | `forge [FROM -> TO] [KIND] [#N] [max=N]` | changes them so that a safety rule has no effect: Raft's `RequestVote` claims the newest log, `Appended` one more entry, `HeartbeatAck` the next round of reads, and `Append` skips a joint configuration; Paxos' `Promise` hides its value; PBFT's `ViewChange` hides what has prepared |
+//! | `count-copies NODE` | Raft's leader commits what a majority stores, even an entry of an earlier term: the mistake of the paper's figure 8 |
 //! | `flights` | shows the packets in flight |
 //! | `sync NODE ... / sync all` | the disk completes all writes so far, snapshots too |
 //! | `sync-snapshots NODE` | the disk completes the writes of snapshot files, but not those of the log |

@@ -82,6 +82,7 @@ impl CommandLine<'_> {
                            with a joint configuration, a Paxos Promise with a value, or PBFT's ViewChange with a prepared request";
             return Err(self.error_at(0, problem));
         }
+        cluster.is_rule_broken = true;
         Ok(())
     }
 

@@ -2,8 +2,8 @@
 //!
 //! The simulator has one link for each direction between two members. Here that link stays cut
 //! until the sender's [`RouteTable`], the one that real members use, moves it to the second
-//! network. The probes and the new connection are modelled; `synod cap --real` runs them on
-//! sockets.
+//! network. The probes and the new connection are modelled; `synod experiment cap --real` runs them
+//! on sockets.
 
 use std::time::Duration;
 

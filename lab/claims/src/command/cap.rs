@@ -1,5 +1,5 @@
-//! `synod cap`: the availability and consistency of each protocol and read level during a
-//! partition.
+//! `synod experiment cap`: the availability and consistency of each protocol and read level during
+//! a partition.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -23,7 +23,7 @@ const CLAIM: Claim = Claim {
     tables: &[],
 };
 
-/// The flags of `synod cap`.
+/// The flags of `synod experiment cap`.
 #[derive(Args)]
 pub struct Options {
     #[command(flatten)]
@@ -222,7 +222,7 @@ fn sheet(options: &Options, rows: &[Row]) -> Sheet {
     let has_pbft = rows.iter().any(|row| row.protocol.starts_with("pbft"));
     let pbft = if has_pbft { " PBFT needs more than two thirds of the members." } else { "" };
     let sizes = [members / 2 + 1, members - members / 2 - 2, 1];
-    let mut command = "synod cap".to_owned();
+    let mut command = "synod experiment cap".to_owned();
     if let Some(protocol) = &options.protocol {
         let _ = write!(command, " --protocol {protocol}");
     }

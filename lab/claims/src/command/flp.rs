@@ -1,5 +1,5 @@
-//! `synod flp`: finds an endless fair schedule for deterministic protocols, and measures three
-//! remedies.
+//! `synod experiment flp`: finds an endless fair schedule for deterministic protocols, and measures
+//! three remedies.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ const CLAIM: Claim = Claim {
     tables: &[],
 };
 
-/// The flags of `synod flp`.
+/// The flags of `synod experiment flp`.
 #[derive(Args)]
 pub struct Options {
     #[command(flatten)]
@@ -193,7 +193,7 @@ fn sheet(
                 .to_owned(),
         ],
         picture: picture(found),
-        command: format!("synod flp --laps {} --runs {} --replicas {} --seed {}", options.laps, options.runs, options.replicas, options.common.seed),
+        command: format!("synod experiment flp --laps {} --runs {} --replicas {} --seed {}", options.laps, options.runs, options.replicas, options.common.seed),
         data: json!({ "schedules": lassos, "coins": coins, "duels": duels }),
     }
 }

@@ -1,5 +1,5 @@
-//! `synod nines`: a cluster's availability, computed from its members', simulated, or taken from a
-//! recorded run.
+//! `synod experiment nines`: a cluster's availability, computed from its members', simulated, or
+//! taken from a recorded run.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -35,7 +35,7 @@ const RECORDED: Claim = Claim {
     tables: &[],
 };
 
-/// The flags of `synod nines`.
+/// The flags of `synod experiment nines`.
 #[derive(Args)]
 pub struct Options {
     #[command(flatten)]
@@ -126,7 +126,8 @@ fn years(options: &Options) -> anyhow::Result<Sheet> {
             mean(|year| year.down_skipped),
         )),
     };
-    let mut command = format!("synod nines --members {members} --years {count} --seed {seed}");
+    let mut command =
+        format!("synod experiment nines --members {members} --years {count} --seed {seed}");
     options.rates.iter().for_each(|rate| {
         let _ = write!(command, " --rate {rate}");
     });
@@ -347,7 +348,7 @@ fn recorded(options: &Options, path: &Path) -> anyhow::Result<Sheet> {
             options.limit
         )],
         picture: timeline(&account),
-        command: format!("synod nines --history {name} --limit {}", options.limit),
+        command: format!("synod experiment nines --history {name} --limit {}", options.limit),
         data: json!(account),
     })
 }

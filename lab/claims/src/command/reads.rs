@@ -1,4 +1,5 @@
-//! `synod agreement` and `synod window`: stale reads from replicas that agree, and their lag.
+//! `synod experiment agreement` and `synod experiment window`: stale reads from replicas that
+//! agree, and their lag.
 
 use std::fmt::Write as _;
 use std::sync::LazyLock;
@@ -39,7 +40,7 @@ const WINDOW: Claim = Claim {
     tables: &[],
 };
 
-/// The flags of `synod agreement`.
+/// The flags of `synod experiment agreement`.
 #[derive(Args)]
 pub struct Agreement {
     #[command(flatten)]
@@ -63,7 +64,7 @@ pub struct Agreement {
     operations: u64,
 }
 
-/// The flags of `synod window`.
+/// The flags of `synod experiment window`.
 #[derive(Args)]
 pub struct Window {
     #[command(flatten)]
@@ -232,7 +233,7 @@ pub(super) fn agreement(options: &Agreement) -> anyhow::Result<Sheet> {
         ],
         picture: bars(&seen),
         command: format!(
-            "synod agreement --protocol {name} --seconds {} --seed {}",
+            "synod experiment agreement --protocol {name} --seconds {} --seed {}",
             options.seconds, options.common.seed
         ),
         data: json!(seen),
@@ -331,7 +332,7 @@ fn levels(common: &Common, operations: u64) -> anyhow::Result<Sheet> {
                 .to_owned(),
         ],
         picture: lags(&all),
-        command: format!("synod agreement --real --operations {operations} --seed {}", common.seed),
+        command: format!("synod experiment agreement --real --operations {operations} --seed {}", common.seed),
         data: json!(all),
     })
 }
@@ -421,7 +422,8 @@ pub(super) fn window(options: &Window) -> anyhow::Result<Sheet> {
             ))
         }
     };
-    let mut command = format!("synod window --seconds {} --seed {seed}", options.seconds);
+    let mut command =
+        format!("synod experiment window --seconds {} --seed {seed}", options.seconds);
     if options.real {
         command.push_str(" --real");
     }

@@ -1,4 +1,5 @@
-//! `synod slots`: the latency of Multi-Paxos and of Raft when messages are reordered or lost.
+//! `synod experiment slots`: the latency of Multi-Paxos and of Raft when messages are reordered or
+//! lost.
 
 use clap::Args;
 use serde_json::json;
@@ -20,7 +21,7 @@ const CLAIM: Claim = Claim {
 pub(crate) const BUSY: u32 = 1000;
 const QUIET: u32 = 50;
 
-/// The flags of `synod slots`.
+/// The flags of `synod experiment slots`.
 #[derive(Args)]
 pub struct Options {
     #[command(flatten)]
@@ -76,7 +77,7 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
                 .to_owned(),
         ],
         picture: picture(&rows),
-        command: format!("synod slots --loss {loss} --seeds {count} --seed {first}"),
+        command: format!("synod experiment slots --loss {loss} --seeds {count} --seed {first}"),
         data: json!({ "rows": rows }),
     })
 }

@@ -1,5 +1,5 @@
-//! `synod spam`: what proof of work for each request costs a spammer, an ordinary user and the
-//! server.
+//! `synod experiment spam`: what proof of work for each request costs a spammer, an ordinary user
+//! and the server.
 
 use clap::Args;
 use serde_json::json;
@@ -16,7 +16,7 @@ const CLAIM: Claim = Claim {
     tables: &[],
 };
 
-/// The flags of `synod spam`.
+/// The flags of `synod experiment spam`.
 #[derive(Args)]
 pub struct Options {
     #[command(flatten)]
@@ -65,7 +65,7 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
                 .to_owned(),
         ],
         picture: picture(&runs),
-        command: format!("synod spam --bits {bits} --budget {budget} --seed {seed}"),
+        command: format!("synod experiment spam --bits {bits} --budget {budget} --seed {seed}"),
         data: json!({ "runs": runs }),
     })
 }

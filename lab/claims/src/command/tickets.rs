@@ -1,4 +1,4 @@
-//! `synod tickets`: two cinemas sell the same seats, in correct and incorrect ways.
+//! `synod experiment tickets`: two cinemas sell the same seats, in correct and incorrect ways.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const CLAIM: Claim = Claim {
     tables: &[],
 };
 
-/// The flags of `synod tickets`.
+/// The flags of `synod experiment tickets`.
 #[derive(Args)]
 pub struct Options {
     #[command(flatten)]
@@ -249,7 +249,7 @@ fn sheet(options: &Options, all: &[Tried]) -> Sheet {
         all.len() - right
     );
     let mut command = format!(
-        "synod tickets --seats {} --sellers {} --seeds {} --seed {}",
+        "synod experiment tickets --seats {} --sellers {} --seeds {} --seed {}",
         options.seats, options.sellers, options.seeds, options.common.seed
     );
     if let Some(way) = &options.way {

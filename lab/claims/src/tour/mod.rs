@@ -74,6 +74,17 @@ pub fn run(options: &Options) -> ExitCode {
     ExitCode::from(2)
 }
 
+/// The names of the course's lessons on the topic that this term names, or `None` if it names no
+/// stop of the tour.
+#[must_use]
+pub fn lessons_on(term: &str) -> Option<Vec<&'static str>> {
+    let stops = terms::find(term);
+    if stops.is_empty() {
+        return None;
+    }
+    Some(stops.iter().flat_map(|stop| stop.lessons).copied().collect())
+}
+
 fn tour(options: &Options) -> anyhow::Result<()> {
     let stops = choose(&options.topics)?;
     let visit = |(done, stop): (usize, &&Stop)| {

@@ -49,12 +49,11 @@ pub(super) fn answer(stop: &Stop, answer: &Answer) -> String {
     if !answer.sketch_key.is_empty() {
         out += &wrap("      ", &format!("({})", answer.sketch_key));
     }
-    format!(
-        "{out}\n{}\n   Play: synod play {}\n   More: {}\n",
-        wrap("   Why: ", stop.why),
-        stop.lesson,
-        stop.deeper
-    )
+    let _ = writeln!(out, "\n{}", wrap("   Why: ", stop.why));
+    for lesson in stop.lessons {
+        let _ = writeln!(out, "   Play: synod play {lesson}");
+    }
+    format!("{out}   More: {}\n", stop.deeper)
 }
 
 /// The page. `playground` is the address of a playground that needs no server, if there is one.
@@ -102,7 +101,7 @@ fn section(stop: &Stop, answer: &Answer, playground: Option<&str>) -> String {
     let [title, background, question, why, deeper, reply] =
         [stop.title, stop.background, stop.question, stop.why, stop.deeper, &answer.reply]
             .map(escape);
-    let Stop { topic, chinese, lesson, .. } = stop;
+    let Stop { topic, chinese, lessons, .. } = stop;
     let mut out = format!(
         "<section class=\"stop\" id=\"{topic}\"><h2>{}. {title} <small lang=\"zh-Hans\">{chinese}</small></h2>\
          <p>{background}</p><p><b>{question} <span class=\"teal\">{reply}</span></b></p><ul>",
@@ -113,14 +112,14 @@ fn section(stop: &Stop, answer: &Answer, playground: Option<&str>) -> String {
             write!(out, "<li><i>{}:</i> {}</li>", escape(finding.setup), escape(&finding.outcome));
     }
     let address = escape(playground.unwrap_or(LOCAL_PLAYGROUND));
-    let command = if playground.is_none() {
-        format!(" with <code>synod play {lesson}</code>")
-    } else {
-        String::new()
-    };
-    format!(
-        "{out}</ul>{}<p><b>Why:</b> {why}</p><p><a href=\"{address}#lesson={lesson}\">Play the \
-         lesson</a>{command}<br>See more with <code>{deeper}</code></p></section>",
-        answer.picture
-    )
+    let _ = write!(out, "</ul>{}<p><b>Why:</b> {why}</p><p>", answer.picture);
+    for (place, lesson) in lessons.iter().enumerate() {
+        let label = if place == 0 { "Play the lesson" } else { "Play a second lesson" };
+        let _ = write!(out, "<a href=\"{address}#lesson={lesson}\">{label}</a>");
+        if playground.is_none() {
+            let _ = write!(out, " with <code>synod play {lesson}</code>");
+        }
+        out += "<br>";
+    }
+    format!("{out}See more with <code>{deeper}</code></p></section>")
 }

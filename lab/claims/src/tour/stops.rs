@@ -20,8 +20,8 @@ pub(super) struct Stop {
     pub(super) why: &'static str,
     /// A command that shows more.
     pub(super) deeper: &'static str,
-    /// The name of the playground's lesson on this topic, or on the nearest topic.
-    pub(super) lesson: &'static str,
+    /// The names of the course's lessons on this topic. It is empty if the course has none.
+    pub(super) lessons: &'static [&'static str],
     /// Runs the experiment with a seed.
     pub(super) run: fn(u64) -> anyhow::Result<Answer>,
     /// The same, but each setup is given the outcome of another.
@@ -38,7 +38,7 @@ impl Stop {
 
 /// A stop from its text, and `experiment => wording of its outcomes`.
 macro_rules! stop {
-    ($($field:ident: $text:literal),*; $experiment:path => $answer:path) => {
+    ($($field:ident: $text:expr),*; $experiment:path => $answer:path) => {
         Stop {
             $($field: $text,)*
             run: |seed| Ok($answer(&$experiment(seed)?)),
@@ -64,8 +64,8 @@ pub(super) static STOPS: &[Stop] = &[
         why: "A phone call, taking turns and a third party all do the same thing: they serialize the sales, \
             so each sale sees the one before it. Without an order, both cinemas see the same free seat. The \
             price is waiting: synchronous calls limit how far a system can scale.",
-        deeper: "synod tickets --seats 200 --seeds 3",
-        lesson: "cinemas";
+        deeper: "synod experiment tickets --seats 200 --seeds 3",
+        lessons: &["cinemas"];
         agreement::sell_seats => agreement::cinemas
     },
     stop! {
@@ -81,7 +81,7 @@ pub(super) static STOPS: &[Stop] = &[
             decision needs only a majority, also called a quorum. Without one, Paxos waits instead of \
             guessing. It stays safe (agreement and validity), but it is no longer live (termination).",
         deeper: "synod simulate --protocol paxos --seeds 3",
-        lesson: "properties";
+        lessons: &["properties"];
         paxos::propose_two_values => paxos::properties
     },
     stop! {
@@ -97,7 +97,7 @@ pub(super) static STOPS: &[Stop] = &[
         why: "For a linearizable read, the replica asks the leader how far the log is committed, and waits \
             until it has caught up. An eventual read answers at once from the replica's own copy.",
         deeper: "echo 'P1: w(x,1)[0,3]; P2: r(x,0)[5,6]' | synod check --explain -",
-        lesson: "linearizable";
+        lessons: &["linearizable"];
         levels::read_after_write => levels::linearizable
     },
     stop! {
@@ -114,7 +114,7 @@ pub(super) static STOPS: &[Stop] = &[
         why: "If only P2's read is stale, all of P2's operations can be placed before P1's. If both reads \
             are stale, each client would have to come before the other, and no order can do that.",
         deeper: "echo 'P1: w(x,1) r(y,0); P2: w(y,1) r(x,0)' | synod check -",
-        lesson: "sequential";
+        lessons: &["sequential"];
         levels::read_each_other => levels::sequential
     },
     stop! {
@@ -130,7 +130,7 @@ pub(super) static STOPS: &[Stop] = &[
             The lagging replica waits until it has those writes. Without the token, it cannot know that it \
             should wait.",
         deeper: "synod simulate --protocol causal --seconds 10",
-        lesson: "causal";
+        lessons: &["causal"];
         levels::read_effect_then_cause => levels::causal
     },
     stop! {
@@ -145,8 +145,8 @@ pub(super) static STOPS: &[Stop] = &[
             network heals?",
         why: "Once the replicas can talk, each gets both writes and picks the same winner. The other write \
             is overwritten. As long as the partition lasts, the window stays open.",
-        deeper: "synod window --protocol causal --seconds 3",
-        lesson: "eventual";
+        deeper: "synod experiment window --protocol causal --seconds 3",
+        lessons: &["eventual"];
         levels::write_on_both_sides => levels::eventual
     },
     stop! {
@@ -161,8 +161,8 @@ pub(super) static STOPS: &[Stop] = &[
         why: "An asynchronous primary acknowledges writes that only it has, and they are lost with it. A \
             synchronous primary loses none, but it waits for every backup. So one crashed backup blocks all \
             writes until that backup is removed. For failover by election, see the stop on Raft.",
-        deeper: "synod window --protocol primary-backup-async --seconds 3",
-        lesson: "replication";
+        deeper: "synod experiment window --protocol primary-backup-async --seconds 3",
+        lessons: &["replication"];
         replication::lose_the_primary => replication::losses
     },
     stop! {
@@ -177,8 +177,8 @@ pub(super) static STOPS: &[Stop] = &[
         why: "All replicas apply the same writes, but not at the same moment. A client that reads any \
             replica's own copy may be too early. So the level depends on how clients read, not only on the \
             consensus algorithm.",
-        deeper: "synod agreement --protocol multipaxos",
-        lesson: "consensus";
+        deeper: "synod experiment agreement --protocol multipaxos",
+        lessons: &["consensus"];
         agreement::read_one_log => agreement::stale_reads
     },
     stop! {
@@ -195,8 +195,8 @@ pub(super) static STOPS: &[Stop] = &[
             generals, two true reports outvote one lie. With three, it is one word against another. \
             Signatures help, because a traitor cannot change a signed order, and a commander who signs both \
             orders is exposed.",
-        deeper: "synod generals --generals 4 --exhaustive",
-        lesson: "generals";
+        deeper: "synod experiment generals --generals 4 --exhaustive",
+        lessons: &["generals"];
         generals::play_all_games => generals::generals
     },
     stop! {
@@ -210,8 +210,8 @@ pub(super) static STOPS: &[Stop] = &[
         why: "Proposers can interrupt each other forever with ever higher ballots, which is called a \
             livelock. The timing must be exactly wrong every time. So real systems escape by waiting for a \
             random time, or by electing one leader.",
-        deeper: "synod flp --replicas 7",
-        lesson: "flp";
+        deeper: "synod experiment flp --replicas 7",
+        lessons: &["flp", "paxos-duel"];
         agreement::search_schedules => agreement::flp
     },
     stop! {
@@ -227,8 +227,8 @@ pub(super) static STOPS: &[Stop] = &[
             weakens availability (CP). Or it can answer from its own copy, which weakens consistency (AP) \
             and lets the sides diverge (split brain). A second network makes partitions rarer, but does not \
             remove the choice.",
-        deeper: "synod cap --protocol raft --members 5",
-        lesson: "cap";
+        deeper: "synod experiment cap --protocol raft --members 5",
+        lessons: &["cap"];
         availability::partition => availability::cap
     },
     stop! {
@@ -247,7 +247,7 @@ pub(super) static STOPS: &[Stop] = &[
             instead of its own. If acceptors report different values, it takes the value with the \
             highest ballot.",
         deeper: "synod simulate --protocol paxos --seconds 10 --trace paxos.html",
-        lesson: "paxos-prepare";
+        lessons: &["paxos-prepare"];
         paxos::propose_after_a_crash => paxos::first_phase
     },
     stop! {
@@ -261,7 +261,7 @@ pub(super) static STOPS: &[Stop] = &[
         why: "Phase 1 does not mention the new value, so the leader can run it once for all future slots. \
             After that, each decision needs one round trip instead of two.",
         deeper: "synod simulate messages",
-        lesson: "multipaxos";
+        lessons: &["multipaxos"];
         paxos::decide_twice => paxos::stable_leader
     },
     stop! {
@@ -279,7 +279,7 @@ pub(super) static STOPS: &[Stop] = &[
             leader can lack x. Without the rule, n3 could win and overwrite x. Multi-Paxos lets any replica \
             win, and the winner collects missing entries from its voters.",
         deeper: "synod simulate --protocol raft --seconds 10 --trace raft.html",
-        lesson: "raft-stale-candidate";
+        lessons: &["raft-stale-candidate"];
         raft::elect_a_lagging_replica => raft::election
     },
     stop! {
@@ -297,7 +297,7 @@ pub(super) static STOPS: &[Stop] = &[
             nextIndex) until the logs match, and overwrites whatever follows. That is safe, because no \
             client was told of an uncommitted entry.",
         deeper: "synod simulate --protocol raft --seconds 10 --trace raft.html",
-        lesson: "raft-log";
+        lessons: &["raft-log"];
         raft::replace_the_leader => raft::replication
     },
     stop! {
@@ -312,7 +312,7 @@ pub(super) static STOPS: &[Stop] = &[
         why: "A snapshot has the same effect as all the entries before it. So the leader sends its snapshot \
             (InstallSnapshot), and then only the entries that follow.",
         deeper: "synod simulate --protocol raft --seconds 10 --only snapshot --trace snapshots.txt",
-        lesson: "raft-snapshot";
+        lessons: &["raft-snapshot"];
         raft::miss_many_entries => raft::compaction
     },
     stop! {
@@ -329,8 +329,8 @@ pub(super) static STOPS: &[Stop] = &[
             so after a loss, what counts is how soon the gap is filled. A Raft follower reports the gap with \
             its next rejection. Synod's Multi-Paxos resends only after a heartbeat during a pause in the \
             traffic. That is a weakness of this implementation, not of Multi-Paxos.",
-        deeper: "synod slots --seeds 3",
-        lesson: "multipaxos";
+        deeper: "synod experiment slots --seeds 3",
+        lessons: &["multipaxos-gaps", "raft-gaps"];
         costs::disturb_the_network => costs::slots
     },
     stop! {
@@ -349,7 +349,7 @@ pub(super) static STOPS: &[Stop] = &[
             one of those is honest and never backs two requests. A lying primary can only delay the \
             decision, until the others replace it in a view change.",
         deeper: "synod simulate --protocol pbft --nodes 4 --liars 1 --seconds 5",
-        lesson: "pbft-quorum";
+        lessons: &["pbft-quorum"];
         pbft::let_the_primary_lie => pbft::agreement
     },
     stop! {
@@ -364,8 +364,8 @@ pub(super) static STOPS: &[Stop] = &[
         why: "A stamp is hard to find, because the client can only try one number after another. It is easy \
             to check, because the server hashes once. The price is small for a few requests, but it adds up \
             for thousands. A spammer with enough hardware can still pay it.",
-        deeper: "synod spam --bits 12",
-        lesson: "pow";
+        deeper: "synod experiment spam --bits 12",
+        lessons: &[];
         costs::demand_stamps => costs::spam
     },
     stop! {
@@ -382,7 +382,7 @@ pub(super) static STOPS: &[Stop] = &[
             rarely lasts long. His chance shrinks with each confirmation but never reaches zero, so finality \
             is only a probability. With more than half of the power, he always wins in the end.",
         deeper: "synod simulate attack --share 0.2 --confirmations 1,6,12",
-        lesson: "pow";
+        lessons: &["pow"];
         fork::race => fork::finality
     },
     stop! {
@@ -396,7 +396,7 @@ pub(super) static STOPS: &[Stop] = &[
             transactions must wait, and the network is congested. Faster blocks raise the limit, but miners \
             then more often find blocks at the same time, which forks the chain.",
         deeper: "synod simulate --protocol pow --seconds 10 --trace pow.html",
-        lesson: "pow";
+        lessons: &[];
         mining::fill_blocks => mining::throughput
     },
     stop! {
@@ -411,8 +411,8 @@ pub(super) static STOPS: &[Stop] = &[
         why: "One machine is a single point of failure: each of its faults is an outage. Three members \
             answer as long as any two are up, so a long outage needs two faults at once. That redundancy is \
             how services reach high availability.",
-        deeper: "synod nines --years 1",
-        lesson: "start";
+        deeper: "synod experiment nines --years 1",
+        lessons: &[];
         availability::live_a_year => availability::nines
     },
 ];

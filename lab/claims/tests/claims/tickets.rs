@@ -24,7 +24,7 @@ fn sell(way: Way, seed: u64) -> Sold {
     sold
 }
 
-/// A few seeds of every right way, which `synod tickets --seeds` makes many.
+/// A few seeds of every right way, which `synod experiment tickets --seeds` makes many.
 #[test]
 fn right_ways_never_oversell() {
     for way in Way::ALL.into_iter().filter(|way| way.is_right()) {

@@ -202,7 +202,7 @@ fn wait_until_serving(cluster: &Cluster, client: &mut Client) -> Result<()> {
             // Waiting cannot help if the protocol has no linearizable reads.
             if let Some(reason) = failure.unsupported() {
                 bail!(
-                    "the test needs linearizable reads ({reason}); `synod agreement --real` tests weaker levels"
+                    "the test needs linearizable reads ({reason}); `synod experiment agreement --real` tests weaker levels"
                 );
             }
             let name = cluster.name(member);

@@ -193,8 +193,8 @@ fn draw_step<S: Shown>(
     // `stills` yields a view of each machine. The cache saves reading an unchanged log again.
     let mut nodes: Vec<ReplicaView> =
         world.stills(log_cache).map(|machine| draw_replica::<S>(&machine)).collect();
-    // This marks the entries that another replica's decision will overwrite, and shortens the logs.
-    replicas::finish_logs::<S>(&mut nodes);
+    replicas::mark_doomed::<S>(&mut nodes);
+    replicas::shorten_logs(&mut nodes);
 
     let flights = world.under_way();
     // A lost packet is no longer in flight, so only the trace has its number.

@@ -1,11 +1,13 @@
 //! The command `synod play`, which opens the *playground*: a web page on which the user steps
 //! through a simulated cluster. The command has three modes:
 //!
-//! - By default it serves the page (module `server`). A lesson's name selects where the page opens.
+//! - By default it serves the page (module `server`). The module `choice` finds the lesson at
+//!   which the page opens.
 //! - With the flags of `synod simulate`, it first runs that simulation, and also serves its *film*:
 //!   the last steps of the run. The module `film` records them, and `run` encodes them as JSON.
 //! - With `--embed`, it prints a page that needs no server (module `page`), and exits.
 
+mod choice;
 mod film;
 mod page;
 mod run;
@@ -18,14 +20,15 @@ use anyhow::Context as _;
 use clap::Args;
 use synod_simulate::RunArgs;
 
-use crate::{course, lessons};
+pub use self::choice::TopicLessons;
 
 /// Open the playground: short lessons, and every protocol step by step in the browser
 #[derive(Args)]
 pub struct Options {
-    /// The lesson to open, such as `raft`; an unknown name lists the course
+    /// The lesson to open: its name (`raft`), its number, or a topic of `synod tour`. An unknown
+    /// name lists the course
     #[arg(conflicts_with_all = ["embed", "RunArgs"])]
-    lesson: Option<String>,
+    lesson: Vec<String>,
 
     /// The port on 127.0.0.1; 0 takes a free one
     #[arg(long, default_value_t = 2400)]
@@ -49,8 +52,8 @@ pub struct Options {
 /// output. After an error, it prints the message and returns the exit status 2, as
 /// `synod simulate` does.
 #[must_use]
-pub fn run(options: &Options) -> ExitCode {
-    match try_run(options) {
+pub fn run(options: &Options, topic_lessons: TopicLessons) -> ExitCode {
+    match try_run(options, topic_lessons) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("synod play: {error:#}");
@@ -59,7 +62,7 @@ pub fn run(options: &Options) -> ExitCode {
     }
 }
 
-fn try_run(options: &Options) -> anyhow::Result<()> {
+fn try_run(options: &Options, topic_lessons: TopicLessons) -> anyhow::Result<()> {
     if let Some(module_path) = &options.embed {
         return print_offline_page(module_path);
     }
@@ -72,10 +75,11 @@ fn try_run(options: &Options) -> anyhow::Result<()> {
         // No lesson is to be opened, so the URL has no fragment.
         return server::serve(options.port, "", Some(film));
     }
-    let fragment = match &options.lesson {
-        Some(name) => lesson_fragment(name)?,
-        None => String::new(),
-    };
+    let mut fragment = String::new();
+    if !options.lesson.is_empty() {
+        let name = choice::find(&options.lesson.join(" "), topic_lessons)?;
+        fragment = format!("#lesson={name}");
+    }
     server::serve(options.port, &fragment, None)
 }
 
@@ -87,26 +91,4 @@ fn print_offline_page(path: &Path) -> anyhow::Result<()> {
     anyhow::ensure!(has_wasm_magic, "{} is not a WebAssembly module", path.display());
     print!("{}", page::offline(&module));
     Ok(())
-}
-
-/// Returns the URL fragment at which the page opens the lesson that the user has typed.
-///
-/// # Errors
-/// If there is no such lesson. The message lists the course.
-fn lesson_fragment(typed: &str) -> anyhow::Result<String> {
-    // All names are in lower case, but a user may well type `Raft`.
-    let name = typed.to_lowercase();
-    if lessons::script(&name).is_some() {
-        return Ok(format!("#lesson={name}"));
-    }
-    let mut lines = vec![format!("there is no lesson `{typed}`. The course has these lessons:")];
-    for chapter in course::CHAPTERS.iter() {
-        lines.push(format!("\n{}", chapter.title));
-        for lesson in &chapter.lessons {
-            // The width fits the longest name, `raft-stale-candidate`, and two spaces.
-            lines.push(format!("  {:<22}{}", lesson.name, lesson.title));
-        }
-    }
-    lines.push("\nBegin with `synod play start`.".to_owned());
-    anyhow::bail!(lines.join("\n"))
 }

@@ -22,7 +22,7 @@ use super::{Block, FILES, Lesson, Tag, lessons};
 use crate::clients::{Request, RequestKind};
 use crate::frames::{Frame, ReplicaView};
 use crate::game::{FRAMES_MAX, ScriptResult};
-use crate::picture::{CellState, MAIN_BRANCH};
+use crate::picture::{Cell, CellState, MAIN_BRANCH};
 use crate::protocols;
 use crate::whys::WHYS;
 
@@ -127,6 +127,88 @@ fn every_step_does_what_its_lesson_says() {
     let files = FILES.iter().flat_map(|(_, files)| *files);
     for (lesson, (_, file)) in lessons().zip(files) {
         assert_checks_hold(lesson, file);
+    }
+}
+
+/// The runs of a lesson. Each `cluster` command begins a new one.
+fn runs(lesson: &Lesson) -> Vec<Vec<Frame>> {
+    let commands = lesson.script.lines().filter(|line| count_commands(line) == 1);
+    let mut runs: Vec<Vec<Frame>> = Vec::new();
+    for (command, frame) in commands.zip(play(lesson).frames) {
+        if command.starts_with("cluster ") {
+            runs.push(Vec::new());
+        }
+        runs.last_mut().expect("a lesson begins with a cluster").push(frame);
+    }
+    runs
+}
+
+/// The position and the content of an entry, and its term if that is a part of its identity.
+type Entry<'a> = (u64, &'a str, Option<&'a str>);
+
+fn entry<'a>(lesson: &Lesson, cell: &'a Cell) -> Entry<'a> {
+    let has_term = ["raft", "primary-backup"].contains(&lesson.protocol.as_str());
+    (cell.at, &cell.text, has_term.then_some(&cell.mark))
+}
+
+fn cells(frame: &Frame) -> impl Iterator<Item = &Cell> {
+    frame.nodes.iter().flat_map(|node| &node.log.cells)
+}
+
+fn entries_marked<'a>(lesson: &Lesson, frame: &'a Frame, state: CellState) -> BTreeSet<Entry<'a>> {
+    cells(frame).filter(|cell| cell.state == state).map(|cell| entry(lesson, cell)).collect()
+}
+
+/// An entry that is marked "will be lost" is never decided, also where a lesson breaks a rule.
+#[test]
+fn no_doomed_entry_wins() {
+    let mut doomed_count = 0;
+    for lesson in lessons() {
+        for run in runs(lesson) {
+            let mut doomed = BTreeSet::new();
+            for frame in &run {
+                doomed.extend(entries_marked(lesson, frame, CellState::Doomed));
+                let decided = entries_marked(lesson, frame, CellState::Decided);
+                assert_eq!(doomed.intersection(&decided).next(), None, "{}", lesson.name);
+            }
+            doomed_count += doomed.len();
+        }
+    }
+    assert!(doomed_count > 0, "some lessons lose entries");
+}
+
+/// Under a consensus protocol, an entry turns green only when a majority has it. It then stays at
+/// its position, unless the lesson ends with a violation.
+#[test]
+fn a_decided_entry_has_a_majority_and_stays() {
+    let has_majorities =
+        |lesson: &&Lesson| ["raft", "multipaxos", "paxos", "pbft"].contains(&&*lesson.protocol);
+    for lesson in lessons().filter(has_majorities) {
+        let name = lesson.name;
+        let runs = runs(lesson);
+        let violating_run = play(lesson).error.map(|_| runs.len() - 1);
+        for (number, run) in runs.iter().enumerate() {
+            // Replicas that are added later begin as learners.
+            let voters = run[0].nodes.len();
+            let mut decided: BTreeSet<Entry<'_>> = BTreeSet::new();
+            for frame in run {
+                // A liar votes for entries that its own row does not show.
+                let liars = frame.nodes.iter().filter(|node| node.is_liar).count();
+                for new in entries_marked(lesson, frame, CellState::Decided) {
+                    if decided.contains(&new) {
+                        continue;
+                    }
+                    let (position, ..) = new;
+                    let copies = cells(frame).filter(|cell| entry(lesson, cell) == new).count();
+                    let snapshots = frame.nodes.iter().filter(|node| node.log.base >= position);
+                    let holders = copies + snapshots.count() + liars;
+                    assert!(2 * holders > voters, "{name}: {holders} of {voters} have {new:?}");
+                    let has_rival = decided.iter().any(|(other, ..)| *other == position);
+                    assert!(!has_rival || violating_run == Some(number), "{name}: {new:?}");
+                    decided.insert(new);
+                }
+            }
+        }
     }
 }
 

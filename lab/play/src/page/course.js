@@ -204,6 +204,7 @@ const renderQuiz = () => {
   const isAsked = game.at >= endOfStep(step);
   const isOpen = game.at === endOfStep(step);
   $("quiz").className = isOpen || course.explains ? "" : "aside";
+  $("game").classList.toggle("asking", isOpen);
   put("quiz-question", isAsked ? question : "");
   refill($("choices"), isAsked ? choices.map((text, index) => choiceButton(text, index, isOpen)) : []);
   return isOpen;

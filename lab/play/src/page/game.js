@@ -298,6 +298,11 @@ const renderScript = (frame) => {
   put("violation", frame.violation && !game.lesson?.course ? `The game stops here: ${frame.violation}` : "");
 };
 
+const toldItem = (lie) => {
+  const { claim, truth } = lieWords(lie.said, lie.truth, game.protocol);
+  return h("li", {}, h("b", {}, `${lie.from} told ${lie.to}: `), `“${claim}” instead of “${truth}”`, rawText(`${lie.said}\ninstead of ${lie.truth}`));
+};
+
 const render = (frame) => {
   renderCourse(frame);
   renderPanel(frame, currentView());
@@ -311,7 +316,7 @@ const render = (frame) => {
   $("hash").textContent = `Trace hash ${frame.hash}`;
   chain(frame);
   $("lies").hidden = !frame.told.length;
-  $("told").replaceChildren(...frame.told.map((lie) => h("li", {}, h("b", {}, `${lie.from} told ${lie.to}: `), `“${messageLabel(lie.said)}” instead of “${messageLabel(lie.truth)}”`, rawText(`${lie.said}\ninstead of ${lie.truth}`))));
+  $("told").replaceChildren(...frame.told.map(toldItem));
   const leaders = frame.nodes.filter((node) => node.leader === node.id).map((node) => node.id);
   if (!game.running) put("said", `Step ${game.at}: ${commandWords(game.lines[game.at - 1].text, frame)}. ${leaders.length ? `Leader: ${leaders.join(" and ")}.` : ""} ${frame.under_way} ${frame.under_way === 1 ? "message" : "messages"} in flight.`);
   const { lesson, film } = game;
@@ -329,7 +334,12 @@ const render = (frame) => {
     $("question").textContent = lesson.question;
     $("on").disabled = game.at >= game.lines.length;
   }
-  for (const button of document.querySelectorAll("nav li button")) button.toggleAttribute("aria-current", button.dataset.story === lesson?.story);
+  for (const button of document.querySelectorAll("nav li button")) {
+    const isCurrent = button.dataset.story === lesson?.story;
+    // The list of lessons is longer than a laptop's screen.
+    if (isCurrent && !button.hasAttribute("aria-current")) button.scrollIntoView({ block: "nearest" });
+    button.toggleAttribute("aria-current", isCurrent);
+  }
   steps();
   recordAddress();
 };
@@ -341,7 +351,7 @@ const menu = {
     element.showPopover();
     element.style.left = `${Math.max(6, Math.min(edge.left, innerWidth - element.offsetWidth - 6))}px`;
     element.style.top = `${Math.max(6, Math.min(edge.bottom + 4, innerHeight - element.offsetHeight - 6))}px`;
-    element.querySelector("input, button")?.focus();
+    (element.querySelector("input, button") ?? element.querySelector("summary"))?.focus();
   },
   buttons: (actions) => h("div", { className: "row" }, ...actions.map(([name, ...commands]) => h("button", { onclick: () => act(...commands) }, name))),
   write(target, node) {
@@ -371,9 +381,13 @@ const menu = {
   flight(target, flight) {
     const n = `#${flight.n}`, children = [h("p", {}, h("b", {}, `${flight.from} → ${flight.to} `), messageLabel(flight.text))];
     const meaning = messageMeaning(flight.text, game.protocol);
-    if (meaning) children.push(h("p", {}, `“${meaning}”`));
-    children.push(rawText(flight.text));
-    if (flight.truth) children.push(h("p", {}, h("b", {}, "This message is false. "), `The true one is “${messageLabel(flight.truth)}”.`), rawText(flight.truth));
+    if (flight.truth) {
+      const [claim, truth] = lieParagraphs(flight.text, flight.truth, game.protocol);
+      children.push(h("p", {}, h("b", {}, "This message is false.")), claim, rawText(flight.text), truth, rawText(flight.truth));
+    } else {
+      if (meaning) children.push(h("p", {}, `“${meaning}”`));
+      children.push(rawText(flight.text));
+    }
     if (game.film) return this.open(target, ...children);
     if (flight.until > stage.frame.time) children.push(h("p", {}, `Delayed until ${flight.until / 1e6} s`));
     this.open(target, ...children, this.buttons([["Deliver", `deliver ${n}`], ["Drop", `drop ${n}`], ["Duplicate", `double ${n}`], ["Delay", `delay ${n} 200ms`]]));
@@ -429,6 +443,7 @@ const listen = () => {
   $("protocol").addEventListener("change", (event) => start(event.target.value));
   $("size").addEventListener("change", (event) => start(game.protocol, event.target.value));
   $("place").addEventListener("input", (event) => { stop(); const at = Number(event.target.value); inTurn(() => go(at)); });
+  stage.openMessage = (target, flight) => menu.flight(target, flight);
   $("stage").addEventListener("click", (event) => {
     if (event.target.closest("button")) return;
     const { flight, link } = hit(event), at = { left: event.clientX, bottom: event.clientY };

@@ -1,6 +1,6 @@
-// The panel beside the replicas: their logs in one table, the clients' requests, and the legend's words.
-/* global $, h, put, cellWords */
-/* exported renderPanel */
+// The panel beside the replicas: their logs in one table, the false messages, the clients' requests, and the legend's words.
+/* global $, h, put, cellWords, lieWords */
+/* exported renderPanel, lieParagraphs */
 
 /** The table has at least this many positions, so that it does not change its shape with the first writes. */
 const COLUMNS_MIN = 5;
@@ -9,6 +9,8 @@ const COLUMNS_MAX = 30;
 
 const CELL_STATES = { pending: "in memory only", written: "stored on disk", decided: "decided", doomed: "will be lost" };
 const DECIDED_NAMES = { causal: "visible to readers", pow: "confirmed" };
+/** Basic Paxos proposes a beaten value again at a later position, and a fork that is behind can still win. */
+const DOOMED_NAMES = { paxos: "has lost its position", pow: "on no best chain now" };
 
 /** The entries of a replica by position. Of a chain, only the best branch counts. */
 const entriesOf = (node) => new Map(node.log.filter((cell) => !cell.branch).map((cell) => [cell.at, cell]));
@@ -29,7 +31,8 @@ const hasConflict = (nodes, position) => {
 const logCell = (cell, view) => {
   const { content, epoch, origin } = cellWords(cell, view.protocol);
   const state = cell.state === "doomed" && view.hidesFate ? "written" : cell.state;
-  const title = `Position ${cell.at}: ${cell.text === "∅" ? "an empty entry" : cell.text}, ${origin}, ${CELL_STATES[state]}`;
+  const stateName = (state === "doomed" && DOOMED_NAMES[view.protocol]) || CELL_STATES[state];
+  const title = `Position ${cell.at}: ${cell.text === "∅" ? "an empty entry" : cell.text}, ${origin}, ${stateName}`;
   const element = h("div", { className: `cell ${state}`, title, role: "img", "aria-label": title }, content);
   element.classList.toggle("blank", cell.text === "∅" || content !== cell.text && /^(∅|members) /.test(cell.text));
   if (!epoch || view.shows(epoch)) element.append(h("small", {}, origin));
@@ -83,13 +86,39 @@ const requestItem = (request) => {
   return h("li", {}, h("span", {}, `${names[request.kind]} at ${request.node}`), outcome);
 };
 
+/** What a false message claims, and what is true. */
+const lieParagraphs = (text, truth, protocol) => {
+  const words = lieWords(text, truth, protocol);
+  return [
+    h("p", { className: "claim" }, h("b", {}, "It claims: "), `“${words.claim}”`),
+    h("p", { className: "truth" }, h("b", {}, "The true message: "), `“${words.truth}”`),
+  ];
+};
+
+/** Lists the false messages in flight. Messages that read the same share an item. */
+const renderFalseMessages = (frame, view) => {
+  const groups = new Map();
+  for (const flight of frame.flights.filter((flight) => flight.truth)) {
+    const key = JSON.stringify(lieWords(flight.text, flight.truth, view.protocol));
+    groups.set(key, [...groups.get(key) ?? [], flight]);
+  }
+  const items = [...groups.values()].map((flights) => {
+    const links = flights.map((flight) => `${flight.from} → ${flight.to}`).join(", ");
+    return h("li", {}, h("h2", {}, `False message: ${links}`), ...lieParagraphs(flights[0].text, flights[0].truth, view.protocol));
+  });
+  $("false-messages").hidden = !items.length;
+  $("false-messages").replaceChildren(...items);
+};
+
 /** Shows a frame's logs and requests. `view` says which details are shown; see `currentView`. */
 const renderPanel = (frame, view) => {
   renderLogs(frame, view);
+  renderFalseMessages(frame, view);
   $("clients").hidden = !frame.requests.length;
   $("requests").replaceChildren(...frame.requests.map(requestItem));
   $("requests").scrollTop = $("requests").scrollHeight;
   put("legend-decided", DECIDED_NAMES[view.protocol] ?? "decided");
+  put("legend-doomed", DOOMED_NAMES[view.protocol] ?? CELL_STATES.doomed);
   put("legend-timer-name", view.protocol === "pbft" ? "view-change timer" : "election timer");
   $("legend-timer").hidden = !view.shows("timer") || ["paxos", "causal", "pow"].includes(view.protocol);
 };

@@ -26,7 +26,7 @@ const refill = (container, children) => {
 const put = (id, text) => { if ($(id).textContent !== text) $(id).textContent = text; };
 
 const stage = {
-  width: 0, height: 0, radius: 0, places: new Map(), frame: null, before: null, view: null, flying: [], drawn: [], links: [], moving: 0, from: 0, until: 0,
+  width: 0, height: 0, radius: 0, places: new Map(), frame: null, before: null, view: null, openMessage: null, flying: [], drawn: [], links: [], moving: 0, from: 0, until: 0,
 };
 const still = matchMedia("(prefers-reduced-motion: reduce)");
 const ease = (t) => (t < 0.5 ? 2 * t * t : 1 - 2 * (1 - t) * (1 - t));
@@ -121,12 +121,21 @@ const waiting = (flights, previous) => {
   return spots;
 };
 
+/** A message is drawn on the canvas. This invisible button lies over it, so that the keyboard can open it. */
+const messageButton = (flight, spot) => {
+  const name = `${flight.truth ? "False message" : "Message"} from ${flight.from} to ${flight.to}: ${messageLabel(flight.text, flight.from)}`;
+  const button = h("button", { title: `Message ${flight.n}`, "aria-label": name, onclick: () => stage.openMessage(button, flight) });
+  Object.assign(button.style, { left: `${spot.x}px`, top: `${spot.y}px`, width: `${spot.wide}px`, height: `${MESSAGE_HEIGHT}px` });
+  return button;
+};
+
 /** Places the replicas and the messages of the present frame, and draws them. */
 const layOut = () => {
   const { frame, before } = stage, lost = new Set(frame.lost);
   arrange(frame.nodes);
   const old = before ? new Map(stage.flying.filter((it) => it.ends === "waits").map((it) => [it.flight.n, it.spot])) : new Map();
   const now = waiting(frame.flights, old);
+  refill($("messages"), frame.flights.slice(0, LABELS_MAX).map((flight) => messageButton(flight, now.get(flight.n))));
   stage.flying = frame.flights.map((flight) => ({ flight, spot: now.get(flight.n), start: old.get(flight.n)?.t ?? 0, end: now.get(flight.n).t, late: !old.has(flight.n), ends: "waits" }));
   for (const flight of before?.flights ?? []) {
     const spot = old.get(flight.n);

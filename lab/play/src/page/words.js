@@ -1,8 +1,11 @@
 // Plain words for what the server reports in the syntax of scripts and in Rust's debug format.
-/* exported rememberDigests, messageLabel, messageMeaning, messageTone, commandWords, cellWords, promiseWords, durationWords */
+/* exported rememberDigests, messageLabel, messageMeaning, lieWords, messageTone, commandWords, cellWords, promiseWords, durationWords */
+
+/** The digest of PBFT's empty proposal, which fills a gap. */
+const NULL_DIGEST = "#ecd137";
 
 /** The values behind each of PBFT's digests. Only a pre-prepare names both, and later messages name the digest alone. */
-const valuesByDigest = new Map();
+const valuesByDigest = new Map([[NULL_DIGEST, ""]]);
 
 /** The values that clients wrote, in the text of a message. A command is printed as `1#2=value`. */
 const valuesIn = (text) => [...text.matchAll(/\w+#\d+=([^\s\]]+)/g)].map((match) => match[1].replace(/,$/, "")).join(" ");
@@ -32,7 +35,6 @@ const FIXED_LABELS = {
   RequestIndex: "am I up to date?",
   ReadIndex: "latest position",
   Probe: "may I lead?",
-  NewView: "new view",
 };
 
 /** The verbs of the messages that carry values. */
@@ -52,6 +54,12 @@ const preparedIn = (text) => {
   return [...claims.matchAll(/digest: (#\w+)/g)].map(([, digest]) => valuesByDigest.get(digest) || "?").join(" ");
 };
 
+/** The entries that a new view of PBFT keeps. `emptyName` stands for an empty entry. */
+const keptIn = (text, emptyName) => {
+  const digests = / selection: \[([^\]]*)/.exec(text)?.[1].match(/#\w+/g) ?? [];
+  return digests.map((digest) => (valuesByDigest.get(digest) ?? "?") || emptyName).join(", ") || "nothing";
+};
+
 /** A few words for a message. Its kind is the first word of its text. */
 const messageLabel = (text, sender = "me") => {
   const kind = /^\w*/.exec(text)[0];
@@ -61,6 +69,7 @@ const messageLabel = (text, sender = "me") => {
   if (kind in FIXED_LABELS) return FIXED_LABELS[kind];
   if (kind in VALUE_VERBS) return `${VALUE_VERBS[kind]} ${values}`.trim();
   if (kind === "ViewChange") return `report: ${preparedIn(text) || "nothing"}`;
+  if (kind === "NewView") return `new view: ${keptIn(text, "empty")}`;
   if (digest) return `${spacedWords(kind)} ${valuesByDigest.get(digest) ?? "?"}`.trim();
   switch (kind) {
     case "RequestVote":
@@ -96,10 +105,15 @@ const MEANINGS = {
     [/^Vote \{ term: t(\d+), purpose: Election, granted: true/, (term) => `You have my vote in term ${term}.`],
     [/^Vote \{ term: t(\d+), purpose: Election, granted: false/, (term) => `I do not vote for you. I am in term ${term}.`],
     [
+      /^Append \{.*voters: \{([^}]+)\}, outgoing: \{([^}]*)\}/,
+      (voters, old) => (old ? `Store this joint configuration. The old voters are ${old}, and the new voters are ${voters}.` : `Store this configuration. The voters are ${voters}.`),
+    ],
+    [
       /^Append \{ term: t(\d+), previous: @([1-9]\d*)t(\d+)/,
       (term, position, previousTerm) =>
         `I am the leader of term ${term}. If your entry at position ${position} has term ${previousTerm}, store my entries after it.`,
     ],
+    [/^Rejected \{ term: t\d+, probe: @(\d+), hint: @[1-9]/, (position) => `My log does not match yours at position ${position}. Send me earlier entries.`],
     [/^Committed \{ term: t\d+, commit: @(\d+)/, (position) => `My log is decided up to position ${position}.`],
     [/^Appended \{ term: t\d+, matched: @([1-9]\d*)/, (position) => `I have stored your log up to position ${position}.`],
     [/^Heartbeat \{ term: t(\d+),.* round: (\d+)/, (term, round) => `I am the leader of term ${term}. My heartbeats now have the number ${round}.`],
@@ -116,8 +130,18 @@ const MEANINGS = {
         `I move to view ${view}, and vote in no earlier view. For position ${position}, ${preparedIn(claims)} was prepared here in view ${earlier}. Signed, ${replica}.`,
     ],
     [
-      /^NewView\(NewView \{ view: v(\d+)/,
-      (view) => `View ${view} begins. Here are the signed reports that I have used, and the entries that I keep because of them.`,
+      /^NewView\(NewView \{ view: v(\d+)(.*)/,
+      (view, rest) => `View ${view} begins. Here are the signed reports. Because of them, I keep: ${keptIn(rest, "an empty entry")}.`,
+    ],
+    [
+      /^PrePrepare \{ view: v(\d+), at: @(\d+)(.*)/,
+      (view, position, proposal) => `I propose ${valuesIn(proposal) || "an empty entry"} for position ${position}, in view ${view}.`,
+    ],
+  ],
+  multipaxos: [
+    [
+      /^Accept \{ ballot: b(\d+)\S*, first: @(\d+)(.*)/,
+      (ballot, position, values) => `Accept ${valuesIn(values) || "an empty entry"} for position ${position}, in ballot ${ballot}.`,
     ],
   ],
   paxos: [
@@ -149,6 +173,19 @@ const messageMeaning = (text, protocol) => {
     if (match) return sentence(...match.slice(1));
   }
   return "";
+};
+
+/** What a false message claims, and what the true message says. If their words are equal, the fields that differ are added. */
+const lieWords = (text, truth, protocol) => {
+  const words = (message) => messageMeaning(message, protocol) || messageLabel(message);
+  if (words(text) !== words(truth)) return { claim: words(text), truth: words(truth) };
+  const fields = (message) => message.split(/[,{}()]/).map((field) => field.trim());
+  const withFields = (message, other) => {
+    const otherFields = fields(other);
+    const differing = fields(message).filter((field, i) => field && field !== otherFields[i]);
+    return differing.length ? `${words(message)} (${differing.slice(0, 3).join(", ")})` : words(message);
+  };
+  return { claim: withFields(text, truth), truth: withFields(truth, text) };
 };
 
 const ROUTINE_KINDS = ["Heartbeat", "HeartbeatAck", "Have", "Status", "Tip", "Beat"];
@@ -211,6 +248,7 @@ const commandWords = (command, frame) => {
     double: `Duplicate ${selectionWords(words)}`,
     delay: `Delay ${selectionWords(words)}`,
     forge: `Forge ${selectionWords(words)}`,
+    "count-copies": `${first} decides an old entry by counting its copies`,
     sync: !first || first === "all" ? "Disks finish writing" : `Writing finishes at ${words.join(", ")}`,
     "sync-snapshots": `${first} finishes writing its snapshot`,
     stick: `The disk of ${first} stalls`,

@@ -149,7 +149,7 @@ pub fn run(options: &Options) -> ExitCode {
     exit_status("simulate", result)
 }
 
-/// Runs `synod generals`, which is short for `synod simulate generals`.
+/// Runs `synod experiment generals`, which is the same as `synod simulate generals`.
 #[must_use]
 pub fn run_generals(options: &generals::Options) -> ExitCode {
     exit_status("generals", generals::run(options))

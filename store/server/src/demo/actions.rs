@@ -34,7 +34,7 @@ const NEEDS_LOGIN: &str =
 pub(super) struct Demo {
     pub(super) cluster: Cluster,
     /// `None` in a build without the consistency checker.
-    checker: Option<Checker>,
+    pub(super) checker: Option<Checker>,
     /// Held during an action, so that actions from several terminals do not interleave.
     acting: Mutex<()>,
 }

@@ -1,5 +1,5 @@
 //! The experiment that the greeting suggests: one for each protocol, which shows what distinguishes
-//! that protocol.
+//! that protocol. A demo without `--protocol` suggests the README's experiment instead.
 //!
 //! Each experiment first writes every key that it reads, and ends with all faults healed. So it
 //! gives the same result when it is repeated, and with the data of an earlier run.
@@ -9,6 +9,7 @@ use synod_front::contract::Cell;
 
 use super::cluster::Cluster;
 use super::faults::name;
+use super::options::Options;
 use super::report::write_flags;
 
 /// An experiment on a running demo.
@@ -21,7 +22,7 @@ pub(super) struct Experiment {
 
 impl Experiment {
     /// The experiment for this cluster's protocol and size.
-    pub(super) fn of(cluster: &Cluster) -> Experiment {
+    pub(super) fn of(cluster: &Cluster, options: &Options) -> Experiment {
         let quorum = cluster.current_faults().quorum;
         let last = name(cluster.size() - 1);
         let mut experiment = match cluster.protocol.row.name {
@@ -30,6 +31,7 @@ impl Experiment {
             "pow" => fork(&last, write_flags(cluster)),
             "pbft" => liar(&last),
             _ if quorum == cluster.size() => pair(&last, cluster.has_witness()),
+            "raft" if !options.names_protocol() => stale_read(&last),
             "raft" => lagging_candidate(cluster),
             "multipaxos" => stable_leader(),
             "paxos" => no_leader(&last),
@@ -74,6 +76,22 @@ fn pair(last: &str, has_witness: bool) -> Experiment {
             "put seat free
              demo cut {last}
              {write}get seat --member {last} --consistency eventual"
+        ),
+    )
+}
+
+/// The README's experiment.
+fn stale_read(last: &str) -> Experiment {
+    Experiment::new(
+        format!(
+            "A member that is cut off misses writes. So {last} refuses a linearizable read, the default, but\n\
+             answers an eventual read with a stale value. The check then names the consistency level."
+        ),
+        &format!(
+            "put seat free
+             demo cut {last}
+             put seat sold
+             get seat --member {last} --consistency eventual"
         ),
     )
 }

@@ -25,8 +25,8 @@ pub(super) struct Export {
     pub(super) calls: usize,
     /// Whether those calls include writes from before `synod demo forget`.
     pub(super) has_kept_writes: bool,
-    /// Whether a repeated value has a number in `text`.
-    pub(super) has_numbered_values: bool,
+    /// The repeated values that have a number in `text`, such as `sold #2`.
+    pub(super) numbered_values: BTreeSet<String>,
     /// The keys of those calls.
     pub(super) keys: Vec<Vec<u8>>,
     /// The keys whose calls cannot be checked.
@@ -87,8 +87,8 @@ pub(super) fn export(history: &History, has_one_order: bool) -> Export {
     let header = json!({ "synod": "history", "version": 1, "model": "register", "initial": null });
     let text = [header].iter().chain(&lines).map(|line| format!("{line}\n")).collect();
     let has_kept_writes = checked.iter().any(|call| call.began_at <= history.forgotten_at);
-    let has_numbered_values = !numbered.is_empty();
-    Export { text, calls: checked.len(), has_kept_writes, has_numbered_values, keys, left_out }
+    let numbered_values = numbered.into_values().collect();
+    Export { text, calls: checked.len(), has_kept_writes, numbered_values, keys, left_out }
 }
 
 /// Operations that give keys their values from before the recording, one at each time from 0.

@@ -5,22 +5,28 @@ use std::fmt;
 use synod_ctl::demo_link::{DemoLink, PROXY_NAME};
 use synod_front::contract::{Call, Level};
 
+use super::actions::Demo;
 use super::cluster::Cluster;
 use super::experiment::Experiment;
 use super::faults::name;
+use super::options::Options;
 use super::ports::{USUAL_CLIENT_PORT, url};
 use super::remote::program;
 
 /// The greeting of a running demo.
 pub(super) struct Greeting<'a> {
     cluster: &'a Cluster,
+    experiment: Experiment,
+    /// Whether this build has the commands `tour` and `play`.
+    has_laboratory: bool,
     /// A description of the program that occupies the usual client port, if this demo wanted that
     /// port.
     usual_port_owner: Option<String>,
 }
 
-impl Greeting<'_> {
-    pub(super) async fn new(cluster: &Cluster) -> Greeting<'_> {
+impl<'a> Greeting<'a> {
+    pub(super) async fn new(demo: &'a Demo, options: &Options) -> Greeting<'a> {
+        let cluster = &demo.cluster;
         let mut usual_port_owner = None;
         if cluster.ports.is_usual_port_taken {
             usual_port_owner = Some(match DemoLink::find(&[url(USUAL_CLIENT_PORT)]).await {
@@ -28,7 +34,8 @@ impl Greeting<'_> {
                 None => "another program, such as etcd".to_owned(),
             });
         }
-        Greeting { cluster, usual_port_owner }
+        let experiment = Experiment::of(cluster, options);
+        Greeting { cluster, experiment, has_laboratory: demo.checker.is_some(), usual_port_owner }
     }
 }
 
@@ -72,8 +79,7 @@ impl fmt::Display for Greeting<'_> {
                 "A plain `synod put` goes to port {USUAL_CLIENT_PORT}. To reach this demo, run the `export` line first.\n"
             )?;
         }
-        let experiment = Experiment::of(self.cluster);
-        writeln!(out, "{}\n", experiment.about)?;
+        writeln!(out, "{}\n", self.experiment.about)?;
         let endpoints: Vec<String> =
             ports.clients.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         writeln!(
@@ -81,7 +87,7 @@ impl fmt::Display for Greeting<'_> {
             "Try, in another terminal:\n\n  export ETCDCTL_ENDPOINTS={}",
             endpoints.join(",")
         )?;
-        for step in experiment.steps {
+        for step in &self.experiment.steps {
             writeln!(out, "  {synod} {step}")?;
         }
         if contract.check(Call::Read, Level::Linearizable).is_ok() {
@@ -97,6 +103,14 @@ impl fmt::Display for Greeting<'_> {
             writeln!(out, "With the witness: {synod} demo cut link; {synod} demo stop witness")?;
         }
         writeln!(out, "What it promises: {synod} contract --protocol {}", protocol.row.name)?;
+        if self.has_laboratory {
+            writeln!(
+                out,
+                "\nTo learn consistency levels, CAP, FLP, Paxos, Raft, PBFT and proof of work:"
+            )?;
+            writeln!(out, "In the terminal:  {synod} tour")?;
+            writeln!(out, "In the browser:   {synod} play")?;
+        }
         write!(
             out,
             "\nCtrl-C stops the demo and keeps its data. To delete the data, run `demo reset`, or start with --fresh."

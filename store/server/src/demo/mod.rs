@@ -136,7 +136,7 @@ async fn open(demo: &Demo, options: &Options) -> Result<()> {
     if let Some(warning) = crate::BUILD_WARNING {
         println!("Note: {warning}.\n");
     }
-    println!("{}", Greeting::new(&demo.cluster).await);
+    println!("{}", Greeting::new(demo, options).await);
     if options.lose {
         tokio::time::sleep(LOST_AFTER).await;
         let last = faults::name(demo.cluster.ports.clients.len() - 1);

@@ -142,6 +142,11 @@ impl Options {
         Ok(protocol::find(self.protocol.as_deref().unwrap_or("raft"))?)
     }
 
+    /// Whether the user has chosen the protocol.
+    pub(super) fn names_protocol(&self) -> bool {
+        self.protocol.is_some()
+    }
+
     pub(super) fn member_count(&self, protocol: &ServedProtocol) -> Result<usize> {
         if self.witness {
             if self.members.is_some_and(|count| count != 2) || protocol.row.name != "raft" {

@@ -41,7 +41,7 @@ pub(super) fn numbered_values(
         // The user may have written such a numbered value too.
         let prefix = format!("{value} #");
         let is_taken = values.iter().any(|other| other.starts_with(&prefix));
-        if reads.is_empty() || is_taken || ranks.iter().any(|(_, rank)| rank.is_none()) {
+        if is_taken || ranks.iter().any(|(_, rank)| rank.is_none()) {
             continue;
         }
         for (call, rank) in ranks {

@@ -145,7 +145,7 @@ pub(super) async fn check(cluster: &Cluster, checker: Option<Checker>) -> Result
     };
     let is_full = cluster.history.lock().is_full();
     let ignored_reads = cluster.history.lock().ignored_reads;
-    let Export { text, calls, has_kept_writes, has_numbered_values, keys, left_out } =
+    let Export { text, calls, has_kept_writes, numbered_values, keys, left_out } =
         exported(cluster);
     let mut reply = Reply::default();
     if calls == 0 {
@@ -157,15 +157,19 @@ pub(super) async fn check(cluster: &Cluster, checker: Option<Checker>) -> Result
         let verdict =
             tokio::task::spawn_blocking(move || checker(&history, have_converged)).await??;
         reply.lines.extend(verdict.text.lines().map(str::to_owned));
+        // The verdict quotes its values.
+        let is_shown = |value: &&String| verdict.text.contains(&format!("\"{value}\""));
+        if let Some(value) = numbered_values.iter().find(is_shown) {
+            reply.say(format!(
+                "The number in \"{value}\" counts the writes of that value to its key."
+            ));
+        }
         reply.timeline = timeline(&text, &verdict)?;
         reply.suggest(if cluster.current_faults().can_converge() {
             "demo forget"
         } else {
             "demo heal"
         });
-    }
-    if has_numbered_values {
-        reply.say("A value that ends in #2 is the second write of that value to its key.");
     }
     if has_kept_writes {
         reply.say("The history begins with the last writes from before `synod demo forget`.");
