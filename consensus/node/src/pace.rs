@@ -58,6 +58,11 @@ impl PaceWatch {
         }
     }
 
+    /// Notes that no election can begin yet, so the time so far is no sign of slow disks or links.
+    pub(crate) fn postpone_election(&mut self) {
+        self.electing_since = None;
+    }
+
     /// Sets the pace from the voters' beats.
     pub(crate) fn judge(&mut self, view: &View, liveness: &Liveness, out: &mut Effects) {
         let timeout = view.settings.election_timeout;

@@ -9,9 +9,9 @@
 use std::io;
 use std::time::Duration;
 
+use synod_node::timers::PING_EVERY;
 use tokio::time::sleep;
 
-use super::PING_EVERY;
 use super::dial::{Dialler, Purpose, Route};
 use crate::Address;
 use crate::connect::StepLimit;

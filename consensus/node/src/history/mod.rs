@@ -284,7 +284,7 @@ impl HistoryGuard {
             self.check_at = view.now + view.settings.compare_interval;
         } else if self.phase == Phase::Listening && view.now < self.listen_until {
             self.check_at = self.check_at.min(self.listen_until);
-        } else if !self.roll_call.is_over() && view.now < self.roll_call.ends_at() {
+        } else if self.is_in_roll_call(view.now) {
             self.check_at = self.check_at.min(self.roll_call.ends_at());
         }
     }

@@ -49,6 +49,11 @@ impl RollCall {
 }
 
 impl HistoryGuard {
+    /// Whether the member still waits for the outcomes of its first connections.
+    pub(crate) fn is_in_roll_call(&self, now: Time) -> bool {
+        !self.roll_call.is_over && now < self.roll_call.ends_at()
+    }
+
     /// Notes that an attempt to connect to a peer has an outcome.
     pub(super) fn note_heard(&mut self, peer: NodeId) {
         if !self.roll_call.is_over && self.roll_call.heard.insert(peer) {

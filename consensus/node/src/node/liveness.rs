@@ -42,6 +42,9 @@ impl<M: Application, H: Host<M>> Node<M, H> {
 
         self.drive(now, |parts, view, out| parts.liveness.judge_peers(view, out));
         self.drive(now, |parts, view, _| parts.liveness.judge_isolation(view));
+        if self.parts.history.as_ref().is_some_and(|history| history.is_in_roll_call(now)) {
+            self.parts.pace.postpone_election();
+        }
         self.drive(now, |parts, view, out| parts.pace.judge(view, &parts.liveness, out));
         self.drive(now, |parts, view, out| parts.liveness.send_beats(view, out));
         if is_regular_beat {
