@@ -95,6 +95,7 @@ impl LogQueue {
 
     /// The main loop of the queue's thread.
     fn keep_writing(&self, name: &str, output: &mut dyn Write) {
+        let mut is_mid_line = false;
         loop {
             let mut backlog = self.backlog.lock();
             self.has_lines.wait_while(&mut backlog, |backlog| backlog.lines.is_empty());
@@ -110,9 +111,8 @@ impl LogQueue {
             }
             for line in lines {
                 let is_wanted = line.is_error || !KEEPS_ONLY_ERRORS.load(Ordering::SeqCst);
-                // One write for each line keeps it whole on a pipe that other processes share. An
-                // error is only counted, because a report would go to the same output.
-                if is_wanted && output.write_all(&line.text).is_err() {
+                // An error is only counted, because a report would go to the same output.
+                if is_wanted && write_line(output, &line.text, &mut is_mid_line).is_err() {
                     LOG_LINES_DROPPED.fetch_add(1, Ordering::Relaxed);
                 }
                 UNWRITTEN_ERRORS.fetch_sub(line.is_error.into(), Ordering::SeqCst);
@@ -120,6 +120,21 @@ impl LogQueue {
             }
         }
     }
+}
+
+/// Writes a line. A full disk may take only its beginning, which sets `is_mid_line`. The next line
+/// then ends that fragment first, so that a parser does not lose both.
+fn write_line(output: &mut dyn Write, text: &[u8], is_mid_line: &mut bool) -> io::Result<()> {
+    if *is_mid_line {
+        output.write_all(b"\n")?;
+        *is_mid_line = false;
+    }
+    // One write for each line keeps it whole on a pipe that other processes share.
+    let written = match output.write(text) {
+        Err(error) if error.kind() == io::ErrorKind::Interrupted => 0,
+        outcome => outcome?,
+    };
+    output.write_all(&text[written..]).inspect_err(|_| *is_mid_line = written > 0)
 }
 
 /// Waits until all queued lines are written, for at most `timeout`. It takes no lock and allocates
@@ -152,5 +167,24 @@ fn await_zero(count: &AtomicUsize, timeout: Duration) {
     let began = Instant::now();
     while count.load(Ordering::SeqCst) > 0 && began.elapsed() < timeout {
         std::thread::sleep(POLL_EVERY);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::write_line;
+
+    #[test]
+    fn a_line_after_a_full_disk_stands_alone() {
+        let mut disk = [0; 12];
+        let (before, after) = disk.split_at_mut(6);
+        let mut is_mid_line = false;
+        let mut room = before;
+        write_line(&mut room, b"one\n", &mut is_mid_line).expect("there is room");
+        write_line(&mut room, b"two\n", &mut is_mid_line).expect_err("only a part fits");
+        write_line(&mut room, b"six\n", &mut is_mid_line).expect_err("nothing fits");
+        room = after;
+        write_line(&mut room, b"four\n", &mut is_mid_line).expect("there is room again");
+        assert_eq!(&disk, b"one\ntw\nfour\n");
     }
 }
