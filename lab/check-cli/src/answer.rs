@@ -40,8 +40,8 @@ pub fn answer(history: &str, have_converged: bool) -> anyhow::Result<Answer> {
     let [recording] = &recordings[..] else {
         bail!("expected one history, but found {}", recordings.len())
     };
-    let mut assessment =
-        Assessment::of(recording, &Budget { steps_max: STEPS, ..Budget::default() });
+    let budget = Budget { steps_max: STEPS, ..Budget::default() };
+    let mut assessment = Assessment::of(recording, &budget);
     // The checker judges this level by the last reads, which a user may have made long before the
     // replicas converged. Only a value that nobody wrote stays a violation.
     if !has_invented_value(&recording.history) {
@@ -52,7 +52,7 @@ pub fn answer(history: &str, have_converged: bool) -> anyhow::Result<Answer> {
         }
     }
     let style = Style { notes: Some(notes(history)), ..Style::default() };
-    let report = Report::new(&assessment, None, &style);
+    let report = Report::new(&assessment, None, &style, &budget);
     let line = |operation: u32| recording.history.operations[operation as usize].line;
     Ok(Answer {
         text: report.text(),

@@ -424,21 +424,21 @@ impl Batch<'_> {
             print(&format!("{}\n", json::assessment_line(&assessment)))?;
             // With --json, standard output has JSON only.
             if self.args.explain
-                && let Some(words) =
-                    assessment.explanation(required.map(|required| required.decided_by))
+                && let Some(words) = assessment
+                    .explanation_within(required.map(|required| required.decided_by), &budget)
             {
                 eprintln!("{words}");
             }
         } else {
             let is_named = !["-", ARGUMENT].contains(&history.name.as_str());
             let style = Style { is_named, explains: self.args.explain, notes: None };
-            let report = Report::new(&assessment, required.as_ref(), &style);
+            let report = Report::new(&assessment, required.as_ref(), &style, &budget);
             let gap = if self.checked > 1 { "\n" } else { "" };
             print(&format!("{gap}{}{}", report.text(), report.footer(self.args.details)))?;
         }
         if let Some(page) = &self.args.html {
             let page = numbered(page, self.checked);
-            std::fs::write(&page, html::page(history, &assessment.report))
+            std::fs::write(&page, html::page_within(history, &assessment.report, &budget))
                 .with_context(|| format!("cannot write {}", page.display()))?;
         }
         Ok(())

@@ -216,23 +216,29 @@ impl<'a> Assessment<'a> {
             guarantees.push(no_lost_adds);
         }
         report.warnings.extend(doubts::few_successes(history));
+        if recording.has_model() {
+            report.warnings.extend(doubts::unrecorded(history));
+        }
         report.elapsed = budget.watcher.now().saturating_sub(begin);
         Assessment { recording, report, isolation, guarantees }
     }
 
     /// Also checks a guarantee that [`Assessment::of`] leaves out because it needs a search of its
-    /// own. Only strong session snapshot isolation does; other guarantees change nothing.
+    /// own. Only strong session snapshot isolation does. A guarantee of watches or leases is copied
+    /// from the report to `guarantees`, and other guarantees change nothing.
     pub fn include(&mut self, guarantee: Guarantee, budget: &Budget<'_>) {
-        if guarantee == Guarantee::StrongSessionSnapshotIsolation
-            && self.guarantee(guarantee).is_none()
-        {
+        if self.guarantee(guarantee).is_some() {
+            return;
+        }
+        if guarantee == Guarantee::StrongSessionSnapshotIsolation {
             self.guarantees.extend(judge_session_snapshots(self.recording, budget));
         }
+        self.guarantees.extend(GuaranteeFinding::among(&self.report.watch, guarantee));
     }
 
-    /// The finding on a level, from `report` or `isolation`; `None` if neither lists it.
+    /// The finding on a level, from `isolation` or else from `report`; `None` if neither lists it.
     pub fn finding(&self, level: Level) -> Option<&Finding> {
-        self.report.findings.iter().chain(&self.isolation).find(|finding| finding.level == level)
+        self.isolation.iter().chain(&self.report.findings).find(|finding| finding.level == level)
     }
 
     /// The finding on a guarantee; `None` if it does not apply to this workload.
@@ -250,7 +256,10 @@ impl<'a> Assessment<'a> {
         }
         let decided = match requirement {
             Requirement::Level(level) => self.level_decided(level),
-            Requirement::Guarantee(guarantee) => self.guarantee(guarantee)?.verdict.decided(),
+            Requirement::Guarantee(guarantee) => match self.guarantee(guarantee) {
+                Some(finding) => finding.verdict.decided(),
+                None => GuaranteeFinding::among(&self.report.watch, guarantee)?.verdict.decided(),
+            },
         };
         // A history that shows too little can refute a requirement, but cannot confirm it.
         if decided == Some(true) && self.recording.doubt().is_some() {
@@ -356,13 +365,23 @@ impl<'a> Assessment<'a> {
     /// Explains one violation with its operations; `None` if there is no violation. It prefers
     /// `required`, then the next level above the strongest one that holds, then any guarantee.
     pub fn explanation(&self, required: Option<Requirement>) -> Option<String> {
+        self.explanation_within(required, &Budget::default())
+    }
+
+    /// Like [`Assessment::explanation`], but the search for a small counter-example stops at the
+    /// deadline of `budget`.
+    pub fn explanation_within(
+        &self,
+        required: Option<Requirement>,
+        budget: &Budget<'_>,
+    ) -> Option<String> {
         if let Some(required) = required
-            && let Some(explanation) = self.explain_requirement(required)
+            && let Some(explanation) = self.explain_requirement(required, budget)
         {
             return Some(explanation);
         }
         if let Some(finding) = self.next_violation()
-            && let Some(explanation) = self.explain_level(finding)
+            && let Some(explanation) = self.explain_level(finding, budget)
         {
             return Some(explanation);
         }
@@ -370,9 +389,9 @@ impl<'a> Assessment<'a> {
     }
 
     /// Explains a requirement; `None` unless it is violated.
-    fn explain_requirement(&self, requirement: Requirement) -> Option<String> {
+    fn explain_requirement(&self, requirement: Requirement, budget: &Budget<'_>) -> Option<String> {
         match requirement {
-            Requirement::Level(level) => self.explain_level(self.finding(level)?),
+            Requirement::Level(level) => self.explain_level(self.finding(level)?, budget),
             Requirement::Guarantee(guarantee) => {
                 self.guarantee(guarantee)?.explain(&self.recording.history)
             }
@@ -404,14 +423,14 @@ impl<'a> Assessment<'a> {
     }
 
     /// Explains a finding; `None` unless it is a violation.
-    fn explain_level(&self, finding: &Finding) -> Option<String> {
+    fn explain_level(&self, finding: &Finding, budget: &Budget<'_>) -> Option<String> {
         let history = &self.recording.history;
         let Verdict::Violated(evidence) = &finding.verdict else { return None };
         // `explain` interprets evidence by the history's model. That is wrong for a workload
         // without a model, and for isolation levels of what the history stores as registers.
         let is_isolation = self.isolation.iter().any(|other| other.level == finding.level);
         if self.recording.has_model() && !is_isolation {
-            return Some(explain::explain(history, finding));
+            return Some(explain::explain_within(history, finding, budget));
         }
         let title = format!("Not {}", finding.level.title());
         Some(guarantees::finding::describe(history, &title, evidence))

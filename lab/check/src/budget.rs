@@ -104,6 +104,11 @@ impl Default for Budget<'static> {
 }
 
 impl Budget<'_> {
+    /// Whether the deadline has passed, or the check was cancelled.
+    pub(crate) fn has_expired(&self) -> bool {
+        self.over(0, 0).is_some()
+    }
+
     /// The limit that a search has exceeded after `steps` steps with `memory` bytes in use; `None`
     /// if it may continue. If several limits are exceeded, any of them would explain the stop, and
     /// the first in the order of `Limit` is returned.

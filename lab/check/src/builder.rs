@@ -19,6 +19,9 @@ use hashbrown::{HashMap, HashTable};
 use crate::history::*;
 use crate::{lookalikes, sort};
 
+/// The number of warnings after which unknown fields get no further one.
+const UNKNOWN_FIELDS_LISTED: usize = 8;
+
 /// Collects operations and builds a [`History`].
 pub struct Builder {
     history: History,
@@ -222,6 +225,17 @@ impl Builder {
                 let message = message.to_owned();
                 self.separate_warnings.push(Warning { kind, line, message, count: 1 });
             }
+        }
+    }
+
+    /// Warns of a field that the format does not have. Only the first few names are listed, because
+    /// an input may have a new one in every line.
+    pub(crate) fn warn_of_unknown_field(&mut self, name: &str) {
+        let message = format!("the field {name:?} is unknown, and was not checked");
+        let is_new = self.separate_warnings.iter().all(|known| known.message != message);
+        if is_new && self.separate_warnings.len() < UNKNOWN_FIELDS_LISTED {
+            let kind = WarningKind::Ignored;
+            self.separate_warnings.push(Warning { kind, line: 0, message, count: 1 });
         }
     }
 

@@ -7,9 +7,15 @@
 //! An operation *succeeded* if it got a reply, even a reply that says that a comparison was false.
 //! Otherwise it *failed*, and certainly had no effect, or it *timed out*, and may have had one.
 
-use crate::history::{
-    Access, AccessKind, Call, History, Operation, Outcome, Reply, Warning, WarningKind,
+use crate::etcd::{
+    self, COUNT_ONLY, Range, RangeReply, ReplyBody, Request, TxnOp, TxnReply, UNRECORDED,
 };
+use crate::history::{
+    Access, AccessKind, Call, History, ModelKind, Operation, Outcome, Reply, Value, Warning,
+    WarningKind,
+};
+use crate::linearizable::revisions;
+use crate::model::store::Origin;
 
 /// From this many attempts on, it is taken to be no accident that none of them succeeded. A smaller
 /// number would cast doubt on short examples that have a failed operation or two.
@@ -109,6 +115,96 @@ fn none_succeeded(attempts: usize, group: &str) -> Option<String> {
         return None;
     }
     Some(format!("none of the {attempts} {group} succeeded"))
+}
+
+/// Warnings that name what was not compared because the history lacks it.
+pub(crate) fn unrecorded(history: &History) -> Vec<Warning> {
+    let mut lacking = Lacking::default();
+    for operation in &history.operations {
+        match (&operation.call, operation.reply()) {
+            (Call::Read | Call::Dequeue, Some(Reply::Done)) => {
+                lacking.note(true, "results of reads")
+            }
+            (Call::Read, Some(Reply::Values(pair))) if history.model == ModelKind::Versioned => {
+                lacking.note(pair.first() == Some(&Value::NIL), "versions");
+            }
+            (Call::Txn(_), Some(Reply::Txn(accesses))) => {
+                let is_open = |access: &Access| {
+                    matches!(access.kind, AccessKind::Read(None) | AccessKind::ReadList(None))
+                };
+                lacking.note(accesses.iter().any(is_open), "results of reads");
+            }
+            (Call::Etcd(request), Some(Reply::Etcd(reply))) => lacking.in_reply(request, reply),
+            _ => {}
+        }
+    }
+    let mut messages = Vec::new();
+    if !lacking.0.is_empty() {
+        let names = lacking.0.join(", ");
+        messages.push(format!("some replies lack these, which were not compared: {names}"));
+    }
+    if history.model == ModelKind::Etcd {
+        if let Origin::Unknown(revision) = revisions::origin(history) {
+            messages.push(format!(
+                "the store had data up to revision {revision}; those keys are compared only from their first read on"
+            ));
+        } else if history.operations.is_empty() {
+            messages.push(
+                "no request is recorded, so events are compared only with one another".into(),
+            );
+        }
+    }
+    let warning = |message| Warning { kind: WarningKind::Assumption, line: 0, message, count: 1 };
+    messages.into_iter().map(warning).collect()
+}
+
+/// The names of the results and fields that replies lack.
+#[derive(Default)]
+struct Lacking(Vec<&'static str>);
+
+impl Lacking {
+    fn note(&mut self, is_lacking: bool, name: &'static str) {
+        if is_lacking && !self.0.contains(&name) {
+            self.0.push(name);
+        }
+    }
+
+    fn in_reply(&mut self, request: &Request, reply: &etcd::Reply) {
+        self.note(reply.revision <= 0 && !reply.body.is_refusal(), "revision");
+        match (request, &reply.body) {
+            (Request::Range(_) | Request::Txn(_), ReplyBody::Nothing) => {
+                self.note(true, "results of reads");
+            }
+            (Request::Range(range), ReplyBody::Range(found)) => self.in_range(range, found),
+            (_, ReplyBody::Deleted(count)) => self.note(*count == UNRECORDED, "deleted"),
+            (Request::Txn(txn), ReplyBody::Txn { succeeded, replies }) => {
+                self.note(succeeded.is_none() && !txn.compares.is_empty(), "succeeded");
+                let branch = if *succeeded == Some(false) { &txn.otherwise } else { &txn.then };
+                for (index, step) in branch.iter().enumerate() {
+                    match (step, replies.get(index)) {
+                        (TxnOp::Range(range), Some(TxnReply::Range(found))) => {
+                            self.in_range(range, found);
+                        }
+                        (TxnOp::Range(_), _) => self.note(true, "results of reads"),
+                        (TxnOp::Delete(_), Some(TxnReply::Deleted(0..))) | (TxnOp::Put(_), _) => {}
+                        (TxnOp::Delete(_), _) => self.note(true, "deleted"),
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn in_range(&mut self, range: &Range, found: &RangeReply) {
+        self.note(range.limit == COUNT_ONLY, "pairs");
+        self.note(range.limit > 0 && found.count == UNRECORDED, "count");
+        for pair in &found.pairs {
+            self.note(pair.create == UNRECORDED, "create");
+            self.note(pair.modified == UNRECORDED, "mod");
+            self.note(pair.version == UNRECORDED, "version");
+            self.note(pair.lease == UNRECORDED, "lease");
+        }
+    }
 }
 
 /// A warning about the transactions whose reply has other steps (reads and writes of single keys)

@@ -84,6 +84,9 @@ pub struct Range {
     pub serializable: bool,
 }
 
+/// The limit of a read whose reply has a count, but no recorded pairs.
+pub(crate) const COUNT_ONLY: i64 = i64::MIN;
+
 /// A write of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Put {
@@ -224,6 +227,12 @@ pub enum ReplyBody {
     FutureRevision,
     /// The store refused: the lease is not there (or, for a grant, is there already).
     LeaseRefused,
+}
+
+impl ReplyBody {
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(self, ReplyBody::Compacted | ReplyBody::FutureRevision | ReplyBody::LeaseRefused)
+    }
 }
 
 /// The keys that a read found.

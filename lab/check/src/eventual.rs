@@ -10,6 +10,8 @@
 //! to 2. Afterwards p may read 1 and then 2; but if p ends with 1 and q with 2, they have diverged.
 //!
 //! - A write of unknown outcome may still take effect, so a key with one is never at rest.
+//! - The verdict is unknown if no read is at rest, or if the last reads of a key differ and none of
+//!   them is at rest.
 //! - If the times of different processes cannot be compared, the run is assumed to have ended idle.
 //!   Every read then counts as at rest, even if a write has an unknown outcome.
 //! - A read of a value that was never written is a violation, as at every other consistency level.
@@ -34,7 +36,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::budget::Budget;
 use crate::convergence;
 use crate::history::{Clock, History, Key, ModelKind, NEVER, Operation, Process, Time, Value};
-use crate::reads_from::{Op, ReadsFrom, Source, Undecidable, read_value};
+use crate::reads_from::{Op, ReadsFrom, Source, Undecidable, canonical, read_value};
 use crate::verdict::{Evidence, Exhausted, Limit, Staleness, Verdict};
 
 const ALGORITHM: &str = "last reads at rest";
@@ -99,11 +101,15 @@ fn first_unwritten_read(history: &History) -> Option<u32> {
     let written: BTreeSet<(Key, Value)> = history
         .operations
         .iter()
-        .filter_map(|operation| Some((operation.key, operation.value_written()?)))
+        .filter_map(|operation| {
+            Some((operation.key, canonical(history, operation.value_written()?)))
+        })
         .collect();
     for (position, operation) in (0..).zip(&history.operations) {
-        let Some(value) = value_surely_read(operation) else { continue };
-        if value != history.initial && !written.contains(&(operation.key, value)) {
+        let Some(value) = value_surely_read(history, operation) else { continue };
+        if value != canonical(history, history.initial)
+            && !written.contains(&(operation.key, value))
+        {
             return Some(position);
         }
     }
@@ -123,8 +129,27 @@ fn never_written(history: &History, read: u32) -> Verdict {
 
 /// Whether the last reads at rest of all processes agree.
 fn compare_last_reads(history: &History) -> Verdict {
-    let Some([one, other]) = disagreement(history, &rest_times(history)) else {
-        return Verdict::holds();
+    let mut rest_times = rest_times(history);
+    let Some([one, other]) = disagreement(history, &rest_times) else {
+        let mut is_compared = vec![false; history.keys.len()];
+        for operation in &history.operations {
+            let key = operation.key.0 as usize;
+            let is_read = value_surely_read(history, operation).is_some();
+            is_compared[key] |= is_read && operation.invoked > rest_times[key];
+        }
+        // Of the keys without a read at rest, compare whatever was read last.
+        for (rest_time, &is_compared) in rest_times.iter_mut().zip(&is_compared) {
+            *rest_time = if is_compared { NEVER } else { Time::MIN };
+        }
+        let progress = match disagreement(history, &rest_times) {
+            Some(_) => "last reads differ, but a write may have taken effect after them",
+            None if is_compared.contains(&true) => return Verdict::holds(),
+            None => "no read began after all writes of its key had completed",
+        };
+        return Verdict::Unknown(Exhausted {
+            limit: Limit::Unsupported,
+            progress: progress.into(),
+        });
     };
     // Without a shared clock, the reads are at rest only by the assumption that the run ended idle.
     // That is not assumed of an exercise, which a person wrote in textbook notation. Its last reads
@@ -186,7 +211,7 @@ struct LastRead {
 fn disagreement(history: &History, rest_times: &[Time]) -> Option<[u32; 2]> {
     let mut last_reads: BTreeMap<(Key, Process), LastRead> = BTreeMap::new();
     for (position, operation) in (0..).zip(&history.operations) {
-        let Some(value) = value_surely_read(operation) else { continue };
+        let Some(value) = value_surely_read(history, operation) else { continue };
         let key = operation.key;
         // The operations are sorted by invocation, so a process's later read replaces its earlier.
         let is_at_rest = operation.invoked > rest_times[key.0 as usize];
@@ -204,8 +229,9 @@ fn disagreement(history: &History, rest_times: &[Time]) -> Option<[u32; 2]> {
 }
 
 /// The value that a read returned, or that a successful compare-and-set found.
-fn value_surely_read(operation: &Operation) -> Option<Value> {
-    if operation.is_ok() { read_value(operation) } else { None }
+fn value_surely_read(history: &History, operation: &Operation) -> Option<Value> {
+    let value = read_value(operation).filter(|_| operation.is_ok())?;
+    Some(canonical(history, value))
 }
 
 /// The ages of all reads; `None` without a shared clock.

@@ -87,7 +87,7 @@ pub(crate) fn check_with_final_reads(
     let staleness = ladder.judge_eventual(history, marked);
     Report {
         keys: key_reports(history, key_verdicts, budget),
-        watch: watch::check(history),
+        watch: watch::check_within(history, budget),
         staleness,
         elapsed: budget.watcher.now().saturating_sub(begin),
         ..report_of(history, ladder.finish())
@@ -310,7 +310,7 @@ impl<'a, 'b> Ladder<'a, 'b> {
                 continue;
             }
             if let Some(registers) = registers {
-                translate_from_registers(&mut verdict, registers);
+                verdict = registers.translate(verdict);
             }
             self.record(level, verdict, algorithm, begin);
         }
@@ -327,9 +327,7 @@ impl<'a, 'b> Ladder<'a, 'b> {
         if let Some(verdict) = revisions::check(history, &all, Binds::Session, self.budget) {
             return (verdict, "revision-order".into());
         }
-        let (mut verdict, algorithm) = sequential::check(&registers.history, self.budget);
-        translate_from_registers(&mut verdict, registers);
-        (verdict, algorithm)
+        sequential::check_converted(history, registers, self.budget)
     }
 
     /// Judges eventual consistency, and returns the staleness of reads. The check runs even if the
@@ -347,7 +345,7 @@ impl<'a, 'b> Ladder<'a, 'b> {
         let (mut verdict, algorithm, staleness) = eventual::check_with_final_reads(judged, marked);
         if !is_implied {
             if let Some(registers) = &registers {
-                translate_from_registers(&mut verdict, registers);
+                verdict = registers.translate(verdict);
             }
             self.record(Level::Eventual, verdict, algorithm, begin);
         }
@@ -447,44 +445,7 @@ fn judge_one_key(ladder: &mut Ladder<'_, '_>, history: &History, positions: &[u3
         let names_whole_history =
             finding.level == Level::Linearizable && was_linearizability_decided;
         if !names_whole_history {
-            translate(&mut finding.verdict, positions);
+            finding.verdict.translate(positions);
         }
-    }
-}
-
-/// Turns a verdict on the registers of a converted history into a verdict on the history. A
-/// violation carries over. A level that holds does not, if the conversion lost information.
-fn translate_from_registers(verdict: &mut Verdict, registers: &Registers) {
-    // `cut` counts how often the conversion split an operation or left something out.
-    if registers.cut > 0 && verdict.decided() == Some(true) {
-        let progress = format!(
-            "it holds key by key, but {} operations on several keys, or on none that is known, are not judged as a whole",
-            registers.cut
-        );
-        *verdict = Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress });
-        return;
-    }
-    translate(verdict, &registers.origin);
-}
-
-/// Converts the positions in a verdict on a derived history to those of the original history:
-/// position `i` becomes `origin[i]`.
-fn translate(verdict: &mut Verdict, origin: &[u32]) {
-    match verdict {
-        Verdict::Holds(witness) => {
-            for position in &mut witness.order {
-                *position = origin[*position as usize];
-            }
-        }
-        Verdict::Violated(evidence) => {
-            for position in &mut evidence.operations {
-                *position = origin[*position as usize];
-            }
-            for edge in &mut evidence.cycle {
-                edge.before = origin[edge.before as usize];
-                edge.after = origin[edge.after as usize];
-            }
-        }
-        Verdict::Unknown(_) => {}
     }
 }

@@ -7,6 +7,10 @@
 //! unknown, with the reason. The checker never guesses. A *model* gives the legal replies of a kind
 //! of object, such as a register or a queue.
 //!
+//! An operation is named by its *position* in the history. A *session* is the sequence of one
+//! process's operations, in *program order*. A read's *source* is the write that it saw. The
+//! *revision* of etcd's store grows by one with each change of its keys.
+//!
 //! # How a history passes through the crate
 //!
 //! To learn the crate, read [`history`], [`verdict`] and [`ladder`] first, in this order.
@@ -44,9 +48,9 @@
 //!
 //! # How the checks are tested
 //!
-//! [`brute`] judges tiny histories by the definitions alone, and must agree with the fast
-//! algorithms on the random histories of [`generate`]. [`workload`] makes large histories of a
-//! known level, and plants violations in them.
+//! The test `definitions` compares every model and level with a brute force, on small random
+//! histories in each format. For the causal levels that is [`brute`]. [`generate`] makes more
+//! histories of registers, and [`workload`] large ones of a known level, with planted violations.
 //!
 #![doc = include_str!("../README.md")]
 

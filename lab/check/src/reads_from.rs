@@ -31,7 +31,7 @@
 use hashbrown::hash_map::Entry;
 use hashbrown::{HashMap, HashSet};
 
-use crate::history::{Call, History, Key, ModelKind, Operation, Outcome, Reply, Value};
+use crate::history::{Call, Datum, History, Key, ModelKind, Operation, Outcome, Reply, Value};
 
 /// An operation of a [`ReadsFrom`]: `0..len()`, session by session, in program order.
 pub type Op = u32;
@@ -130,6 +130,8 @@ pub struct ReadsFrom {
     key_count: usize,
     /// The number of compare-and-sets whose comparison was false.
     left_out: usize,
+    /// The positions of the writes of unknown outcome that got a session of their own.
+    detached: Vec<u32>,
 }
 
 impl ReadsFrom {
@@ -253,6 +255,12 @@ impl ReadsFrom {
         self.left_out
     }
 
+    /// The positions of the writes of unknown outcome that were taken out of their sessions. The
+    /// checks of a whole history restore their place: see `registers::timeouts`.
+    pub(crate) fn detached(&self) -> &[u32] {
+        &self.detached
+    }
+
     /// All operations, session by session.
     pub fn ops(&self) -> std::ops::Range<Op> {
         0..self.len() as Op
@@ -361,6 +369,20 @@ pub(crate) fn read_value(operation: &Operation) -> Option<Value> {
     }
 }
 
+/// One value for all that mean the same. The model `kv` compares texts, so nil, which a deletion
+/// writes, equals the empty text, and 1 equals "1".
+pub(crate) fn canonical(history: &History, value: Value) -> Value {
+    if history.model != ModelKind::KeyValue {
+        return value;
+    }
+    let text = match history.value(value) {
+        Datum::Text(_) => return value,
+        Datum::Nil => String::new(),
+        other => other.to_string(),
+    };
+    history.values.find(&Datum::text(text)).map_or(value, Value)
+}
+
 /// The writes that may have produced each value of each key.
 struct Writers {
     by_value: HashMap<(Key, Value), FirstTwo, foldhash::fast::FixedState>,
@@ -378,7 +400,7 @@ impl Writers {
         let mut writers = Writers { by_value: HashMap::default() };
         for (position, operation) in (0..).zip(&history.operations) {
             let Some(value) = operation.value_written() else { continue };
-            match writers.by_value.entry((operation.key, value)) {
+            match writers.by_value.entry((operation.key, canonical(history, value))) {
                 Entry::Vacant(entry) => {
                     entry.insert(FirstTwo { first: position, second: None });
                 }
@@ -395,7 +417,8 @@ impl Writers {
     fn source(&self, history: &History, position: u32, op_at: &[Op]) -> Result<u32, Undecidable> {
         let operation = &history.operations[position as usize];
         let Some(value) = read_value(operation) else { return Ok(NO_READ) };
-        let is_initial = value == history.initial;
+        let value = canonical(history, value);
+        let is_initial = value == canonical(history, history.initial);
         let Some(&FirstTwo { first, second }) = self.by_value.get(&(operation.key, value)) else {
             return Ok(if is_initial { INITIAL } else { THIN_AIR });
         };
@@ -422,6 +445,7 @@ struct Sessions {
     /// The positions in the history of each session's operations.
     sessions: Vec<Vec<u32>>,
     left_out: usize,
+    detached: Vec<u32>,
 }
 
 impl Sessions {
@@ -442,7 +466,7 @@ impl Sessions {
                 _ => sessions[operation.process.0 as usize].push(position),
             }
         }
-        Ok(Sessions { sessions, left_out })
+        Ok(Sessions { sessions, left_out, detached: Vec::new() })
     }
 
     /// Drops the writes of unknown outcome that nobody read, and moves the others into sessions of
@@ -454,7 +478,6 @@ impl Sessions {
         if was_read.is_empty() {
             return;
         }
-        let mut detached = Vec::new();
         for session in &mut self.sessions {
             // Drop first, because that may make another write the last operation of its session.
             let is_unread_unknown_write = |position: u32| was_read.get(&position) == Some(&false);
@@ -464,18 +487,19 @@ impl Sessions {
                 let is_unknown_write = was_read.contains_key(&position);
                 let must_detach = is_unknown_write && Some(position) != last;
                 if must_detach {
-                    detached.push(vec![position]);
+                    self.detached.push(position);
                 }
                 !must_detach
             });
         }
-        self.sessions.extend(detached);
+        self.sessions.extend(self.detached.iter().map(|&position| vec![position]));
     }
 
     /// Numbers the operations session by session, and then finds the source of each.
     fn lay_out(self, history: &History, writers: &Writers) -> Result<ReadsFrom, Undecidable> {
         let mut layout = ReadsFrom::without_sessions(history.keys.len());
         layout.left_out = self.left_out;
+        layout.detached = self.detached;
         let mut op_at = vec![DROPPED; history.operations.len()];
         // A process whose operations were all dropped gets no session.
         for session in self.sessions.iter().filter(|session| !session.is_empty()) {
@@ -527,7 +551,9 @@ fn unknown_writes(
     while let Some(position) = happened.pop() {
         let operation = &history.operations[position as usize];
         let Some(value) = read_value(operation) else { continue };
-        let Some(writes) = writers.by_value.get(&(operation.key, value)) else { continue };
+        let Some(writes) = writers.by_value.get(&(operation.key, canonical(history, value))) else {
+            continue;
+        };
         // A third write of the value needs no mark: with two, the history is undecidable anyway.
         for write in std::iter::once(writes.first).chain(writes.second) {
             if let Some(is_marked) = was_read.get_mut(&write)

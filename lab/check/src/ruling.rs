@@ -85,7 +85,7 @@ impl Ruling {
             }
             // Only a model has the terms in which `explain` describes a violated level.
             (Verdict::Violated(evidence), Requirement::Level(level)) if recording.has_model() => {
-                Ruling::violated_level(history, level, title, &evidence)
+                Ruling::violated_level(history, level, title, &evidence, budget)
             }
             (Verdict::Violated(evidence), _) => Ruling::violated_rule(history, title, &evidence),
         }
@@ -97,11 +97,17 @@ impl Ruling {
     }
 
     /// The ruling on a violated level, explained in the terms of the history's model.
-    fn violated_level(history: &History, level: Level, title: &str, evidence: &Evidence) -> Ruling {
+    fn violated_level(
+        history: &History,
+        level: Level,
+        title: &str,
+        evidence: &Evidence,
+        budget: &Budget<'_>,
+    ) -> Ruling {
         let sentence = format!("not {title}: {}", explain::headline(history, level, evidence));
         // Evidence against linearizability may be a long stretch of the history. Prefer a small
         // piece that shows the violation by itself, if there is one.
-        let operations = match explain::piece::narrowed(history, level, evidence) {
+        let operations = match explain::piece::narrowed_within(history, level, evidence, budget) {
             Some(narrowed) => narrowed.operations,
             None => evidence.operations.clone(),
         };
@@ -115,7 +121,7 @@ impl Ruling {
         Ruling {
             holds: Some(false),
             sentence,
-            explanation: without_heading(&explain::explain(history, &finding)),
+            explanation: without_heading(&explain::explain_within(history, &finding, budget)),
             operations,
             report: Some(report_of(history, vec![finding])),
         }
@@ -219,6 +225,7 @@ fn guarantee_verdict(
         }
     }
     // The remaining guarantees, such as that a set loses no add, use the verdicts on the levels.
-    let assessment = Assessment::of(recording, budget);
+    let mut assessment = Assessment::of(recording, budget);
+    assessment.include(guarantee, budget);
     Some(assessment.guarantee(guarantee)?.verdict.clone())
 }

@@ -8,6 +8,7 @@
 //! Operations are named by their *position*: their index in the history's operations. The modules
 //! `explain` and `html` describe these results for people.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub use crate::budget::Limit;
@@ -256,6 +257,30 @@ impl Verdict {
             Verdict::Unknown(_) => None,
         }
     }
+
+    /// Converts the positions in a verdict on a derived history to those of the original history:
+    /// position `i` becomes `origin[i]`.
+    pub(crate) fn translate(&mut self, origin: &[u32]) {
+        match self {
+            Verdict::Holds(witness) => {
+                for position in &mut witness.order {
+                    *position = origin[*position as usize];
+                }
+            }
+            Verdict::Violated(evidence) => {
+                for position in &mut evidence.operations {
+                    *position = origin[*position as usize];
+                }
+                evidence.operations.sort_unstable();
+                evidence.operations.dedup();
+                for edge in &mut evidence.cycle {
+                    edge.before = origin[edge.before as usize];
+                    edge.after = origin[edge.after as usize];
+                }
+            }
+            Verdict::Unknown(_) => {}
+        }
+    }
 }
 
 /// The proof that a level holds.
@@ -273,8 +298,9 @@ pub struct Evidence {
     /// The positions of the operations that show the violation, ascending. They are few if the
     /// algorithm can single them out, and at worst a long stretch of the history.
     pub operations: Vec<u32>,
-    /// The constraints on the order of operations that contradict one another. It is empty if the
-    /// violation is not about an order.
+    /// The constraints on the order of operations that contradict one another: a cycle, and
+    /// the reasons for its edges ([`Evidence::cycle_and_reasons`]). It is empty if the violation is
+    /// not about an order.
     pub cycle: Vec<Edge>,
     /// One sentence that names the pattern ("two writes each lie wholly before the other's read").
     pub reason: String,
@@ -282,6 +308,28 @@ pub struct Evidence {
     pub key: Option<Key>,
     /// Whether these operations alone, cut out of the history, still violate the level.
     pub sufficient: bool,
+}
+
+impl Evidence {
+    /// The edges that lead from an operation back to itself, in order, and the further edges that
+    /// prove those of them which the history does not show directly. Without such a cycle, all
+    /// edges are in the second list.
+    pub fn cycle_and_reasons(&self) -> (Vec<Edge>, Vec<Edge>) {
+        let edges = &self.cycle;
+        // For each operation of the current chain of edges, the index of the edge that leaves it.
+        let mut leaving = BTreeMap::new();
+        for (index, edge) in edges.iter().enumerate() {
+            if index > 0 && edges[index - 1].after != edge.before {
+                leaving.clear();
+            }
+            leaving.insert(edge.before, index);
+            if let Some(&first) = leaving.get(&edge.after) {
+                let reasons = [&edges[..first], &edges[index + 1..]].concat();
+                return (edges[first..=index].to_vec(), reasons);
+            }
+        }
+        (Vec::new(), edges.clone())
+    }
 }
 
 /// A constraint on the order of two operations: `before` must precede `after`, because of `why`.

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use smallvec::SmallVec;
+use synod_core::mutant;
 use synod_values::Reader;
 
 use crate::arena::RecordRef;
@@ -19,6 +20,7 @@ use crate::copier::Copier;
 use crate::error::OpError;
 use crate::index::Place;
 use crate::live::COUNTED_AT_ONCE;
+use crate::mutants::Mutant;
 use crate::op::{Content, RangeReply, RangeRequest, SortOrder, SortTarget};
 use crate::pairs::{Pairs, pair_len};
 use crate::record::KeyValue;
@@ -196,6 +198,7 @@ impl View {
         bytes_max: usize,
         out: &mut Pairs,
     ) -> Result<Option<RangeSummary>, OpError> {
+        mutant!(PageFromLaterRevision => let revision = if request.limit > 0 { now } else { revision });
         let mut summary = RangeSummary { revision: now, ..RangeSummary::default() };
         if request.range_end.is_empty()
             && request.content == Content::Full

@@ -7,11 +7,14 @@
 use std::collections::VecDeque;
 use std::ops::Bound;
 
+use synod_core::mutant;
+
 use crate::arena::{Arena, Record, RecordRef};
 use crate::deletion::Deletion;
 use crate::error::OpError;
 use crate::index::{Index, Place};
 use crate::interval::NO_END;
+use crate::mutants::Mutant;
 use crate::version::Totals;
 
 /// The revision of an empty store. As in etcd, the first write gets revision 2.
@@ -81,6 +84,7 @@ impl View {
         if revision < self.compacted {
             return Err(OpError::Compacted);
         }
+        mutant!(RefusesAsCompacted => if revision == self.compacted { return Err(OpError::Compacted) });
         Ok(revision)
     }
 

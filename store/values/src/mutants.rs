@@ -58,4 +58,10 @@ synod_core::thread_mutants! {
     QuotaIgnoresHistory,
     /// Quotas do not apply to transactions.
     QuotaSkipsTransactions,
+    /// A read with a limit returns the current revision instead of the one that it names.
+    PageFromLaterRevision,
+    /// The deletion of a key is also reported for a neighbouring key, which was never written.
+    WatchInventsEvent,
+    /// A read of the compacted revision itself is refused.
+    RefusesAsCompacted,
 }

@@ -2,6 +2,7 @@
 
 use synod_chart::text::{COLUMNS, hanging, width};
 use synod_check::assessment::{Assessment, Requirement};
+use synod_check::budget::Budget;
 use synod_check::guarantees::Guarantee;
 use synod_check::history::History;
 use synod_check::transactions;
@@ -21,6 +22,7 @@ pub(super) fn rows(
     assessment: &Assessment<'_>,
     required: Option<&Required<'_>>,
     explained: Option<&Violation>,
+    budget: &Budget<'_>,
 ) -> String {
     let history = &assessment.recording.history;
     let mut rows = Vec::new();
@@ -32,7 +34,9 @@ pub(super) fn rows(
         };
         let note = match verdict {
             Verdict::Holds(_) => weak_sense(assessment, level).to_owned(),
-            Verdict::Violated(_) => own_violation(assessment, level, explained).unwrap_or_default(),
+            Verdict::Violated(_) => {
+                own_violation(assessment, level, explained, budget).unwrap_or_default()
+            }
             Verdict::Unknown(exhausted) => why_unknown(history, level, exhausted),
         };
         rows.push(Row { title, answer: answer(verdict), note });
@@ -56,6 +60,12 @@ pub(super) fn rows(
         rows.push(guarantee_row("watch guarantees".to_owned(), &Verdict::holds()));
     }
     for finding in watches.iter().filter(|finding| finding.verdict.decided() != Some(true)) {
+        // A required guarantee has its row above.
+        if Guarantee::by_name(finding.guarantee)
+            .is_some_and(|it| assessment.guarantee(it).is_some())
+        {
+            continue;
+        }
         rows.push(guarantee_row(format!("watch: {}", finding.guarantee), &finding.verdict));
     }
     render(&rows, explained)
@@ -91,6 +101,7 @@ fn own_violation(
     assessment: &Assessment<'_>,
     level: Level,
     explained: Option<&Violation>,
+    budget: &Budget<'_>,
 ) -> Option<String> {
     let explained_level = explained.and_then(|violation| violation.level);
     if explained_level == Some(level) {
@@ -102,7 +113,7 @@ fn own_violation(
     if follows && !has_own || assessment.finding(level)?.algorithm.starts_with("implied") {
         return None;
     }
-    Some(Violation::of_level(assessment, level)?.sentence)
+    Some(Violation::of_level(assessment, level, budget)?.sentence)
 }
 
 fn guarantee_row(title: String, verdict: &Verdict) -> Row {

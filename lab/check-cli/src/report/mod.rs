@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 use synod_chart::text::{COLUMNS, hanging, paragraph};
 use synod_check::assessment::{Assessment, Requirement};
+use synod_check::budget::Budget;
 use synod_check::history::{Clock, History};
 use synod_check::reading;
 use synod_check::transactions::is_transactional;
@@ -51,6 +52,8 @@ pub(crate) struct Report<'a> {
     assessment: &'a Assessment<'a>,
     required: Option<&'a Required<'a>>,
     style: &'a Style,
+    /// Its deadline also limits the search for small counter-examples.
+    budget: &'a Budget<'a>,
     /// The violation that the reason explains.
     violation: Option<Violation>,
 }
@@ -60,10 +63,14 @@ impl<'a> Report<'a> {
         assessment: &'a Assessment<'a>,
         required: Option<&'a Required<'a>>,
         style: &'a Style,
+        budget: &'a Budget<'a>,
     ) -> Self {
-        let violation =
-            Violation::most_telling(assessment, required.map(|required| required.decided_by));
-        Report { assessment, required, style, violation }
+        let violation = Violation::most_telling(
+            assessment,
+            required.map(|required| required.decided_by),
+            budget,
+        );
+        Report { assessment, required, style, budget, violation }
     }
 
     /// The answer, the levels, the warnings and the reason.
@@ -81,7 +88,8 @@ impl<'a> Report<'a> {
             Some(violation) => violation.text(&self.assessment.recording.history, self.style),
             None => reason::valid_order(self.assessment, self.style),
         };
-        let rows = levels::rows(self.assessment, self.required, self.violation.as_ref());
+        let rows =
+            levels::rows(self.assessment, self.required, self.violation.as_ref(), self.budget);
         let parts = [paragraph(&answer) + &overall, rows, self.warnings(), reason];
         let parts: Vec<String> = parts.into_iter().filter(|part| !part.is_empty()).collect();
         parts.join("\n")

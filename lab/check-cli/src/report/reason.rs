@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use synod_chart::text::{COLUMNS, hanging, paragraph};
 use synod_check::assessment::{Assessment, Requirement};
+use synod_check::budget::Budget;
 use synod_check::explain::{self, piece, words};
 use synod_check::history::{Call, History, ModelKind, NEVER, Operation};
 use synod_check::transactions;
@@ -49,12 +50,13 @@ impl Violation {
     pub(super) fn most_telling(
         assessment: &Assessment<'_>,
         required: Option<Requirement>,
+        budget: &Budget<'_>,
     ) -> Option<Violation> {
         let history = &assessment.recording.history;
         let of_required = match required {
             // Without times, linearizability fails only because a weaker level does.
             Some(Requirement::Level(Level::Linearizable)) if !has_times(history) => None,
-            Some(Requirement::Level(level)) => Violation::of_level(assessment, level),
+            Some(Requirement::Level(level)) => Violation::of_level(assessment, level, budget),
             Some(Requirement::Guarantee(guarantee)) => assessment
                 .guarantee(guarantee)
                 .and_then(|finding| Violation::of_guarantee(guarantee.title(), &finding.verdict)),
@@ -67,7 +69,9 @@ impl Violation {
             true => transactions::next(&assessment.report).map(|finding| finding.level),
             false => headline::weakest_violated(assessment),
         };
-        if let Some(violation) = Violation::of_level(assessment, named.unwrap_or(Level::Eventual)) {
+        if let Some(violation) =
+            Violation::of_level(assessment, named.unwrap_or(Level::Eventual), budget)
+        {
             return Some(violation);
         }
         for finding in &assessment.guarantees {
@@ -85,13 +89,17 @@ impl Violation {
         })
     }
 
-    pub(super) fn of_level(assessment: &Assessment<'_>, level: Level) -> Option<Violation> {
+    pub(super) fn of_level(
+        assessment: &Assessment<'_>,
+        level: Level,
+        budget: &Budget<'_>,
+    ) -> Option<Violation> {
         let Verdict::Violated(evidence) = verdict(assessment, level)? else { return None };
         let history = &assessment.recording.history;
         let is_isolation = assessment.isolation.iter().any(|finding| finding.level == level);
         let mut violation = Violation {
             level: Some(level),
-            rule: rule(level, has_transactions(assessment)).to_owned(),
+            rule: rule(level, has_transactions(assessment) || is_isolation).to_owned(),
             sentence: evidence.reason.clone(),
             evidence: evidence.clone(),
             needs_steps: false,
@@ -100,7 +108,7 @@ impl Violation {
         if !assessment.recording.has_model() || is_isolation {
             return Some(violation);
         }
-        if let Some(narrowed) = piece::narrowed(history, level, evidence) {
+        if let Some(narrowed) = piece::narrowed_within(history, level, evidence, budget) {
             violation.evidence = narrowed;
         }
         violation.sentence = explain::headline(history, level, &violation.evidence);
@@ -109,11 +117,11 @@ impl Violation {
                 .clone_into(&mut violation.rule);
         }
         // A chain of causes is easier to see step by step. A stale read needs no steps.
-        let steps = &violation.evidence.cycle;
+        let (cycle, reasons) = violation.evidence.cycle_and_reasons();
         violation.needs_steps = history.model == ModelKind::Register
             && level != Level::Linearizable
-            && steps.len() > 2
-            && is_one_cycle(steps);
+            && cycle.len() > 2
+            && reasons.is_empty();
         if !has_times(history) {
             violation.sentence =
                 violation.sentence.replace("when all writes had completed", "in the end");
@@ -154,7 +162,7 @@ impl Violation {
     }
 
     pub(super) fn text(&self, history: &History, style: &Style) -> String {
-        let Evidence { operations, cycle, .. } = &self.evidence;
+        let operations = &self.evidence.operations;
         let limit = if style.explains { LISTED_IN_FULL } else { LISTED };
         let end = if operations.is_empty() { "." } else { ":" };
         let mut text = paragraph(&self.rule) + &paragraph(&format!("Here, {}{end}", self.sentence));
@@ -169,19 +177,23 @@ impl Violation {
             text +=
                 "These operations show the violation only together with the rest of the history.\n";
         }
+        let (cycle, reasons) = self.evidence.cycle_and_reasons();
         let shows_steps =
             style.explains || self.needs_steps && cycle.len() <= limit && operations.len() <= limit;
-        if shows_steps && !cycle.is_empty() {
-            text += if is_one_cycle(cycle) {
-                "Each must come before the next, which makes a cycle:\n"
-            } else {
-                "Step by step:\n"
-            };
-            for edge in cycle.iter().take(limit) {
+        let further =
+            if cycle.is_empty() { "Step by step:" } else { "The reasons for these steps:" };
+        let lists =
+            [("Each must come before the next, which makes a cycle:", cycle), (further, reasons)];
+        for (heading, steps) in lists {
+            if !shows_steps || steps.is_empty() {
+                continue;
+            }
+            text += &format!("{heading}\n");
+            for edge in steps.iter().take(limit) {
                 text += &hanging("  ", &step(history, edge, listed), COLUMNS);
             }
-            if cycle.len() > limit {
-                text += &format!("  and {} more steps\n", cycle.len() - limit);
+            if steps.len() > limit {
+                text += &format!("  and {} more steps\n", steps.len() - limit);
             }
         }
         text
@@ -224,6 +236,9 @@ fn rule(level: Level, of_transactions: bool) -> &'static str {
         }
         Level::Sequential => {
             "Sequential consistency needs one order of all operations that keeps the order within each process."
+        }
+        Level::Causal if of_transactions => {
+            "Causal consistency needs one order of all writes, and each read to see the last that its process knows of."
         }
         Level::Causal => {
             "Causal consistency needs each read to see every write that its process has made or learned of."
@@ -338,11 +353,6 @@ fn numbered(history: &History, operations: &[u32], culprit: Option<u32>, style: 
         text += &hanging(&format!("  ({number}) "), &line, COLUMNS);
     }
     text
-}
-
-fn is_one_cycle(steps: &[Edge]) -> bool {
-    let next_steps = steps.iter().cycle().skip(1);
-    steps.iter().zip(next_steps).all(|(step, next)| step.after == next.before)
 }
 
 /// Why one of the listed operations must come before another.

@@ -4,8 +4,7 @@
 //! The real algorithms rely on theorems and shortcuts, in which a mistake gives a wrong verdict.
 //! This module shares no code with them. It enumerates orders of the operations and replays their
 //! values, which takes exponential time but is easy to compare with the definitions. Tests require
-//! both to agree on random histories. The check of sequential consistency also falls back on this
-//! module for a textbook exercise that writes a value twice.
+//! both to agree on random histories.
 //!
 //! It takes at most [`OPERATIONS_MAX`] reads, writes and compare-and-sets of registers. The causal
 //! levels and the session guarantees also need the written values to be unique.

@@ -3,7 +3,7 @@
 //! An operation is named by its index in a slice, which is in the order of invocation. *Program
 //! order* is the order of the operations within one process.
 
-use crate::history::{Call, History, Operation, Outcome, Reply, Time, Value};
+use crate::history::{Call, History, NEVER, Operation, Outcome, Reply, Time, Value};
 
 /// The largest number of operations that is checked, because the checks take exponential time.
 pub const OPERATIONS_MAX: usize = 16;
@@ -111,20 +111,7 @@ pub(super) fn of_history(history: &History) -> Option<Vec<RegisterOperation>> {
 /// nothing, and could only add constraints. No operation of the result is optional.
 pub(super) fn settle_unknown(all: &[RegisterOperation]) -> Vec<RegisterOperation> {
     let happened = known_to_have_happened(all);
-    let mut settled: Vec<RegisterOperation> = happened.iter().map(|index| all[index]).collect();
-    for index in 0..settled.len() {
-        // A write of unknown outcome may have taken effect after later operations of its process,
-        // so program order must not put it before them. It therefore moves to a process of its
-        // own, with a number that no real process has. If no later operation exists, the write
-        // stays, and so still follows the earlier operations of its process.
-        let process = settled[index].process;
-        let has_successor = settled[index + 1..].iter().any(|later| later.process == process);
-        if settled[index].is_optional && has_successor {
-            settled[index].process = u32::MAX - index as u32;
-        }
-        settled[index].is_optional = false;
-    }
-    settled
+    happened.iter().map(|index| RegisterOperation { is_optional: false, ..all[index] }).collect()
 }
 
 /// The operations that succeeded, and the writes of unknown outcome whose value was read by an
@@ -152,9 +139,10 @@ fn known_to_have_happened(all: &[RegisterOperation]) -> Set {
     }
 }
 
-/// Whether `earlier` precedes `later` in the same process.
+/// Whether `earlier` precedes `later` in the same process. A write of unknown outcome precedes
+/// nothing, because it may take effect after later operations of its process.
 pub(super) fn in_program_order(all: &[RegisterOperation], earlier: usize, later: usize) -> bool {
-    earlier < later && all[earlier].process == all[later].process
+    earlier < later && all[earlier].process == all[later].process && all[earlier].completed != NEVER
 }
 
 /// For each operation, the index of the write that it read; `None` if it reads the initial value,

@@ -13,7 +13,7 @@
 
 use super::causality::CausalOrder;
 use super::operations::{RegisterOperation, in_program_order, sources};
-use crate::history::History;
+use crate::history::{History, NEVER};
 use crate::verdict::Level;
 
 /// Whether every read keeps the guarantee. Any `level` other than read your writes, monotonic
@@ -55,7 +55,8 @@ struct Read<'a> {
 impl Read<'_> {
     /// Read your writes: the process's own last write of the key is newer than the source.
     fn misses_own_write(&self) -> bool {
-        let own_write = self.last_write_by(self.process, |write| write < self.index);
+        let is_earlier = |write| in_program_order(self.all, write, self.index);
+        let own_write = self.last_write_by(self.process, is_earlier);
         own_write.is_some_and(|write| self.is_newer_than_source(write))
     }
 
@@ -131,7 +132,7 @@ impl Read<'_> {
         let Some(source) = self.sources[self.index] else { return true };
         let writer = self.all[write].process;
         if writer == self.all[source].process {
-            return source < write;
+            return in_program_order(self.all, source, write);
         }
         // The two writes are by different processes. Only a read can order them, and this process
         // knows only its own reads. So it must have made `write` itself, after seeing the source.
@@ -140,8 +141,8 @@ impl Read<'_> {
 
     /// Whether the process made `write` before this read, or has seen it by now.
     fn knows(&self, write: usize) -> bool {
-        if self.all[write].process == self.process {
-            return write < self.index;
+        if self.all[write].process == self.process && self.all[write].completed != NEVER {
+            return in_program_order(self.all, write, self.index);
         }
         self.has_seen_by(write, self.index)
     }
@@ -163,7 +164,9 @@ impl Read<'_> {
     /// The reads of the process whose index is below `end`.
     fn own_reads_before(&self, end: usize) -> impl Iterator<Item = usize> {
         (0..end).filter(|&index| {
-            self.all[index].process == self.process && self.all[index].read.is_some()
+            let op = &self.all[index];
+            let is_in_session = op.completed != NEVER || index == self.index;
+            op.process == self.process && op.read.is_some() && is_in_session
         })
     }
 

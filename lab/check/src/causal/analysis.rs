@@ -1,10 +1,10 @@
 //! The indexes and the causal order of a history. The checks of all causal levels, and of
 //! sequential consistency, need them, so they are computed once.
 //!
-//! A *session* is the sequence of one process's operations. The *causal order* leads along each
-//! session (program order), and from each write to the reads of its value (reads-from). A *bad
-//! pattern* is a set of operations that a level forbids. The causal order is stored as *vector
-//! clocks*: for each operation, how many operations of each session precede it.
+//! The *causal order* leads along each session (program order), and from each write to the reads of
+//! its value (reads-from). A *bad pattern* is a set of operations that a level forbids. The causal
+//! order is stored as *vector clocks*: for each operation, how many operations of each session
+//! precede it.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;

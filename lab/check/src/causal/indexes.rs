@@ -4,9 +4,8 @@
 //! Both keep all their lists in one array, one list after another, so that a long history does not
 //! need an allocation for each list. List `i` is the range `starts[i]..starts[i + 1]`.
 //!
-//! A *session* is the sequence of one process's operations, in *program order*. Operations are
-//! numbered session by session, so each session is a range of numbers. An operation's *past* is the
-//! set of operations that must come before it.
+//! Operations are numbered session by session, so each session is a range of numbers. An
+//! operation's *past* is the set of operations that must come before it.
 
 use std::ops::Range;
 

@@ -42,6 +42,7 @@ use crate::budget::Budget;
 use crate::explain::shrink;
 use crate::history::History;
 use crate::reads_from::{ReadsFrom, Undecidable};
+use crate::registers::timeouts;
 use crate::verdict::{Evidence, Exhausted, Level, Limit, Verdict};
 
 pub(crate) use analysis::Analysis;
@@ -139,7 +140,34 @@ pub fn check(history: &History, budget: &Budget) -> Vec<(Level, Verdict, String)
             return all_unknown(&Exhausted { limit, progress: reason.words(history) });
         }
     };
-    let analysis = match Analysis::of(&reads_from, budget) {
+    let mut verdicts = check_reads_from(history, &reads_from, budget);
+    if let Some(forked) = timeouts::forked(history, &reads_from) {
+        let answered = timeouts::answered(history, &reads_from);
+        let [exact, strict] = [&forked.history, &answered].map(|converted| {
+            let reads_from = ReadsFrom::of(converted).expect("its reads have the same sources");
+            check_reads_from(converted, &reads_from, budget)
+        });
+        for (((level, verdict, _), exact), strict) in verdicts.iter_mut().zip(exact).zip(strict) {
+            // A marker makes the write depend on a read, which PRAM and the session guarantees
+            // treat unlike the order of a session. These levels are decided if it makes no
+            // difference whether the write is free of its session, or is fixed in it.
+            if level.implies(Level::Causal) {
+                *verdict = forked.without_markers(exact.1, history);
+            } else if verdict.decided() != strict.1.decided() && verdict.decided().is_some() {
+                let progress = "it depends on when a write that timed out took effect".to_string();
+                *verdict = Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress });
+            }
+        }
+    }
+    verdicts
+}
+
+fn check_reads_from(
+    history: &History,
+    reads_from: &ReadsFrom,
+    budget: &Budget,
+) -> Vec<(Level, Verdict, String)> {
+    let analysis = match Analysis::of(reads_from, budget) {
         Ok(analysis) => analysis,
         Err(exhausted) => return all_unknown(&exhausted),
     };
@@ -149,9 +177,9 @@ pub fn check(history: &History, budget: &Budget) -> Vec<(Level, Verdict, String)
         let verdict = match analysis.find(level, budget) {
             Err(exhausted) => Verdict::Unknown(exhausted),
             Ok(Some(pattern)) => {
-                Verdict::Violated(evidence(&reads_from, history, level, pattern, budget))
+                Verdict::Violated(evidence(reads_from, history, level, pattern, budget))
             }
-            Ok(None) => holds(&reads_from),
+            Ok(None) => holds(reads_from),
         };
         verdicts.push((level, verdict, algorithm(level).to_string()));
     }
@@ -203,5 +231,5 @@ fn evidence(
         let analysis = Analysis::of(part, budget).ok()?;
         analysis.find(level, budget).ok()?
     };
-    shrink::evidence(reads_from, history, pattern, &mut find)
+    shrink::evidence(reads_from, history, pattern, budget, &mut find)
 }

@@ -1,10 +1,9 @@
 //! Finds the bad patterns of weak causal consistency (CC) and causal convergence (CCv).
 //!
 //! The patterns are those of POPL'17, tables 2 and 3 ([`causal`](super) has the reference), for
-//! histories in which each value is written once. The *source* of a read is the write that it saw.
-//! The causal order `co` is the transitive closure of program order, which is the order within a
-//! *session* (the operations of one process), and reads-from, which leads from a source to its
-//! reads.
+//! histories in which each value is written once. The causal order `co` is the transitive closure
+//! of program order, which is the order within a *session* (the operations of one process), and
+//! reads-from, which leads from a source to its reads.
 //!
 //! - *CyclicCO*: `co` has a cycle.
 //! - *ThinAirRead*: a read returns a value that was never written. The callers check this first.

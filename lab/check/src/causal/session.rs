@@ -3,8 +3,7 @@
 //! Terry et al. define them for the databases of servers, which a history does not show. So the
 //! definitions here are our own: each names the reads that no server state could have returned.
 //!
-//! A *session* is the sequence of one process's operations, and their order is *program order*. A
-//! process p *knows* the order that follows from the program order of all processes and from p's
+//! A process p *knows* the order that follows from the program order of all processes and from p's
 //! own reads. The causal order also follows the reads of other processes. Let p read `x`. A write
 //! of `x` is *newer* if p knows that it comes after the read's *source*, the write that the read
 //! saw. Every write is newer than the initial value.

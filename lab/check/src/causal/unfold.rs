@@ -93,7 +93,8 @@ pub(crate) fn unfold(
         Ending::Cycle(cycle) => {
             let edges = edges_of_cycle(cycle);
             let steps = edges.filter_map(|(before, after)| unfolding.direct_step(before, after));
-            BadPattern::of(cycle_name, steps.collect())
+            let steps = steps.collect();
+            unfolding.through_reads(BadPattern::of(cycle_name, steps))
         }
         &Ending::LateInitialRead { read, write } => {
             // A read returned the initial value, although a write of its key comes before it. The
@@ -122,6 +123,32 @@ fn starts_at_its_read(edge: Derived) -> bool {
 }
 
 impl Unfolding<'_> {
+    /// Replaces a cycle that has one derived edge `v -> w` between writes, and otherwise shows that
+    /// `w` precedes `v`. Such a cycle orders two writes both ways, and hides the cause in the proof
+    /// of the edge: a read of `w` that comes after `v`. That read overlooked `v`, so the new cycle
+    /// leads from `v` to the read and back, and the rest of the old cycle is the reason.
+    fn through_reads(&mut self, mut pattern: BadPattern) -> BadPattern {
+        loop {
+            let mut derived = pattern.steps.iter().filter(|step| step.why == Why::WriteOrder);
+            let (Some(&step), None) = (derived.next(), derived.next()) else { return pattern };
+            let is_step = |&number: &usize| {
+                let edge = self.extra.edges()[number];
+                (edge.before, edge.after) == (step.before, step.after)
+            };
+            let Some(index) = self.unproven.iter().position(is_step) else { return pattern };
+            let number = self.unproven[index];
+            let read = self.extra.edges()[number].because;
+            let Some(mut steps) = self.path(step.before, read, number) else { return pattern };
+            self.unproven.remove(index);
+            steps.push(Step { before: read, after: step.before, why: Why::Overwrites });
+            let mut reasons = std::mem::replace(&mut pattern.steps, steps.clone());
+            reasons.retain(|reason| *reason != step);
+            reasons.insert(0, Step { before: step.after, after: read, why: Why::ReadsFrom });
+            pattern.add(&BadPattern::of("", steps).operations);
+            pattern.justify(reasons);
+        }
+    }
+
     /// Adds the proof of a derived edge to a pattern. If `VISITS_MAX` is used up, no path is found,
     /// and the proof lacks its path. The verdict does not depend on the proof.
     fn prove(&mut self, number: usize, pattern: &mut BadPattern) {

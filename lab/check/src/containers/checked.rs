@@ -1,9 +1,8 @@
 //! The result of an algorithm that decides linearizability without a search.
 //!
-//! A *linearization* is an order of the operations that respects real time and explains every
-//! reply. The general *search* tries such orders, which can take exponential time. The algorithms
-//! for queues, stacks and sets are much faster, but apply only to some histories, for example if no
-//! element is added twice. Operations are named by their positions in the history.
+//! The general *search* tries such orders, which can take exponential time. The algorithms for
+//! queues, stacks and sets are much faster, but apply only to some histories, for example if no
+//! element is added twice.
 
 /// Operations that contradict one another.
 pub(crate) struct Impossible {
@@ -31,8 +30,7 @@ impl Impossible {
 
 /// What an algorithm found out about the operations of one object.
 pub(crate) enum Checked {
-    /// There is a linearization, and these are its operations in order. The list is empty if the
-    /// algorithm proves that one exists without building it.
+    /// There is a linearization, and these are its operations in order.
     Order(Vec<u32>),
     /// There is no linearization.
     Impossible(Impossible),

@@ -118,11 +118,11 @@ impl GrowingCover {
         }
     }
 
-    /// Whether a tracked moment of `window`, including its ends, is free.
-    pub(super) fn has_free_moment(&mut self, window: Interval) -> bool {
+    /// The first tracked moment of `window`, including its ends, that is free.
+    pub(super) fn free_moment(&mut self, window: Interval) -> Option<Time> {
         let first_inside = self.moments.partition_point(|&moment| moment < window.start);
         let index = self.first_free_from(first_inside);
-        index < self.moments.len() && self.moments[index] <= window.end
+        self.moments.get(index).copied().filter(|&moment| moment <= window.end)
     }
 
     /// The index of the first free moment at or after `index`, or the number of moments.

@@ -1,11 +1,10 @@
 //! The elements of a container, each with the operation that put it in and the one that took it.
 //!
-//! A *put* is an enqueue or a push, and a *take* is a dequeue or a pop. A *leftover* is an element
-//! that no take returned. Operations are named by their positions in the history. `gather` builds
-//! these types.
+//! A *leftover* is an element that no take returned. `gather` builds these types.
 
 use super::interval::Interval;
 use crate::history::{Time, Value};
+use crate::sort;
 
 /// The `take_time` of a leftover. Treating a leftover as if it were taken after everything else
 /// lets the checks use the same rules for all elements.
@@ -79,6 +78,31 @@ impl Container {
     /// The elements that a take returned.
     pub(super) fn taken_elements(&self) -> Vec<&Element> {
         self.elements.iter().filter(|element| element.is_taken()).collect()
+    }
+
+    /// The linearization in which each take has the given moment, and each put is as late as
+    /// possible. `takes` has every element with the moment of its take, if it has one; takes of one
+    /// moment keep this order. `empty_takes` has each take that found nothing, with its moment.
+    pub(super) fn order_by_takes(
+        takes: &[(&Element, Time)],
+        empty_takes: impl Iterator<Item = (u32, Time)>,
+    ) -> Vec<u32> {
+        let mut moments = Vec::with_capacity(2 * takes.len());
+        let mut early_puts = Vec::with_capacity(takes.len());
+        for &(element, moment) in takes {
+            if element.is_taken() && element.put_time.end >= moment {
+                moments.push((moment, element.put));
+            } else {
+                early_puts.push((element.put_time.end, element.put));
+            }
+            moments.extend(element.take.map(|take| (moment, take)));
+        }
+        // The sort is stable. So at one moment the elements leave first, then the container is
+        // found empty, and then new elements arrive.
+        moments.extend(empty_takes.map(|(take, moment)| (moment, take)));
+        moments.append(&mut early_puts);
+        sort::by_moment(&mut moments);
+        moments.into_iter().map(|(_, operation)| operation).collect()
     }
 
     /// The indexes in `elements` of the leftovers, ascending.

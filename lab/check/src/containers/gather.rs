@@ -1,10 +1,9 @@
 //! Pairs the puts and takes of a container into elements: the first step of
 //! [`containers`](super).
 //!
-//! A *put* is an enqueue or a push, and a *take* is a dequeue or a pop. A take is matched with its
-//! put by the value, so every value must be put only once. Otherwise this step *declines*, and the
-//! search over all orders decides. It also finds the violations that involve a single element: it
-//! was taken twice, taken without a put, or taken before its put.
+//! A take is matched with its put by the value, so every value must be put only once. Otherwise
+//! this step *declines*, and the search over all orders decides. It also finds the violations that
+//! involve a single element: it was taken twice, taken without a put, or taken before its put.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;

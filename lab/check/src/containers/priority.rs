@@ -11,7 +11,7 @@
 //! greatest, and so on ([`containers`](super) names the sources).
 //!
 //! The code goes the other way, from the least element up, because stays are easier to add than to
-//! remove. It takes O(n log n), and builds no linearization.
+//! remove. It takes O(n log n).
 
 use super::checked::Checked;
 use super::cover::{GrowingCover, covering_chain};
@@ -20,19 +20,23 @@ use super::interval::Interval;
 use super::sentences::{DEPENDS_ON_UNKNOWN_TAKES, not_empty, values_in_turn};
 use crate::explain::words;
 use crate::history::{History, Time};
+use crate::model::Priority;
 
 /// Checks a priority queue. It *declines*, which leaves the decision to the caller, if the verdict
 /// depends on what the takes of unknown outcome removed.
 pub(super) fn judge(history: &History, queue: &Container) -> Checked {
     let mut by_value: Vec<&Element> = queue.elements.iter().collect();
-    by_value.sort_by_key(|element| history.value(element.value));
+    by_value.sort_by_cached_key(|element| Priority::of(history.value(element.value)));
     let mut cover = GrowingCover::over(moments_to_track(history, queue));
 
-    for (rank, element) in by_value.iter().enumerate() {
+    let mut takes = Vec::with_capacity(by_value.len());
+    for (rank, &element) in by_value.iter().enumerate() {
         // The cover is the union of the stays that were added so far, which are exactly those of
         // the lesser elements. The element's own stay must therefore be added after this test.
+        let moment = cover.free_moment(element.take_time);
+        takes.push((element, moment.unwrap_or(Time::MAX)));
         if let Some(take) = element.take
-            && !cover.has_free_moment(element.take_time)
+            && moment.is_none()
         {
             let Some(chain) = blockers(queue, &by_value[..rank], element.take_time) else {
                 return Checked::Declined(DEPENDS_ON_UNKNOWN_TAKES);
@@ -47,9 +51,11 @@ pub(super) fn judge(history: &History, queue: &Container) -> Checked {
     }
 
     // A take that found nothing is blocked by every element.
+    let mut empty_takes = Vec::new();
     for &take in &queue.empty_takes {
         let window = Interval::of(&history.operations[take as usize]);
-        if cover.has_free_moment(window) {
+        if let Some(moment) = cover.free_moment(window) {
+            empty_takes.push((take, moment));
             continue;
         }
         let Some(chain) = blockers(queue, &by_value, window) else {
@@ -59,8 +65,7 @@ pub(super) fn judge(history: &History, queue: &Container) -> Checked {
         operations.push(take);
         return Checked::impossible(operations, not_empty(history, take, &chain));
     }
-    // The history is linearizable. The order is empty, because this check builds none.
-    Checked::Order(Vec::new())
+    Checked::Order(Container::order_by_takes(&takes, empty_takes.into_iter()))
 }
 
 /// The only moments that the cover needs to track: the ends of all puts, and the starts of all

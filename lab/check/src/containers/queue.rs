@@ -1,9 +1,8 @@
 //! Linearizability of a first-in-first-out queue with unique elements, in O(n log n).
 //!
-//! A *put* is an enqueue, and a *take* is a dequeue. Elements are put and taken in the same order.
-//! So if the put of 1 completed before the put of 2 was invoked, the take of 2 cannot complete
-//! before the take of 1 is invoked. The check has three steps; [`containers`](super) names its
-//! sources.
+//! Elements are put and taken in the same order. So if the put of 1 completed before the put of 2
+//! was invoked, the take of 2 cannot complete before the take of 1 is invoked. The check has three
+//! steps; [`containers`](super) names its sources.
 //!
 //! 1. A *leftover*, an element that no take returned, must be behind all taken elements. If it is
 //!    not, it was *overtaken*, and an *unknown take*, one of unknown outcome, must have removed it.
@@ -65,14 +64,17 @@ pub(super) fn judge(history: &History, mut container: Container) -> Checked {
         removed = removed.max(empty.removed_leftovers);
         empty_items.push(Item::empty_take(take, empty.moment));
     }
-    // In an unordered queue any element may be taken next, so nothing can be overtaken.
-    if !is_ordered {
-        return Checked::Order(Vec::new());
-    }
-
     // Step 3. Only the leftovers that steps 1 and 2 need gone are removed. The others can stay,
     // because an unknown take need not have taken effect.
     queue.remove_leftovers(removed);
+    // In an unordered queue any element may be taken next, so each leaves as early as it can.
+    if !is_ordered {
+        let elements = queue.container.elements.iter();
+        let takes: Vec<_> = elements.map(|element| (element, element.take_time.start)).collect();
+        let empty_takes =
+            empty_items.iter().filter_map(|item| Some((item.take?, item.take_time.start)));
+        return Checked::Order(Container::order_by_takes(&takes, empty_takes));
+    }
     let mut items: Vec<Item> = queue.container.elements.iter().map(Item::of).collect();
     items.append(&mut empty_items);
     match queue_order::linearize(&items, &drains.successors(&items)) {

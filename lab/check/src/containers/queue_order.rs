@@ -1,5 +1,4 @@
-//! Finds the order in which elements passed through a queue: the last step of `queue`. A *put* is
-//! an enqueue, and a *take* is a dequeue.
+//! Finds the order in which elements passed through a queue: the last step of `queue`.
 //!
 //! An *item* is an element, or a take that found nothing. Such a take counts as an element that is
 //! put and taken at one moment: all elements ahead of it must have left by then, and none behind it

@@ -1,6 +1,4 @@
 //! The sentences that explain violations which several kinds of container have in common.
-//!
-//! A *put* is an enqueue or a push, and a *take* is a dequeue or a pop.
 
 use super::element::Element;
 use crate::explain::words;

@@ -109,7 +109,7 @@ pub(super) fn shrink<M: Model>(
         is_stale: last_fit.is_some(),
         // A trial is too short to gain from more threads.
         budget: Budget { steps_max: TRIAL_STEPS_MAX.min(budget.steps_max), threads: 1, ..*budget },
-        work: WorkLimit::new(WORK_MAX),
+        work: WorkLimit::new(WORK_MAX, budget),
     };
     let mut operations = trials.smallest(&after_skipped, remaining);
     let mut start = None;
@@ -250,7 +250,7 @@ struct Trials<'a, M: Model> {
     is_stale: bool,
     /// The budget of each trial.
     budget: Budget<'a>,
-    work: WorkLimit,
+    work: WorkLimit<'a>,
 }
 
 impl<M: Model> Trials<'_, M> {

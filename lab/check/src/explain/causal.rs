@@ -2,9 +2,9 @@
 //! writes.
 //!
 //! These levels ignore real time, so a sentence may claim only what sessions and reads show. A
-//! *session* is the operations of one process, in their order. A sentence must not state an order
-//! that a checker merely inferred. If p reads 1 and then 2, and q reads 2 and then 1, a checker can
-//! infer both orders of the two writes, and neither value may be called the newer one.
+//! sentence must not state an order that a checker merely inferred. If p reads 1 and then 2, and q
+//! reads 2 and then 1, a checker can infer both orders of the two writes, and neither value may be
+//! called the newer one.
 //!
 //! So this module takes the *cited* operations, which the checker gave as its proof, and computes
 //! their *causal order* again. That order follows from the sessions, and from the *source* of each

@@ -29,6 +29,7 @@ pub mod words;
 use std::fmt::Write as _;
 
 pub use self::summary::headline;
+use crate::budget::Budget;
 use crate::history::{Call, History, NEVER, Operation};
 use crate::transactions::{self, is_transactional};
 use crate::verdict::{Edge, Evidence, Finding, Level, Report, Verdict, Why};
@@ -55,6 +56,11 @@ const LINES_MAX: usize = 24;
 /// assert!(text.starts_with("Not sequentially consistent: process 4 read x=1"));
 /// ```
 pub fn explain(history: &History, finding: &Finding) -> String {
+    explain_within(history, finding, &Budget::default())
+}
+
+/// Like [`explain`], but the search for a small counter-example stops at the deadline of `budget`.
+pub(crate) fn explain_within(history: &History, finding: &Finding, budget: &Budget<'_>) -> String {
     let title = capitalized(finding.level.title_in(history.model));
     match &finding.verdict {
         Verdict::Holds(_) => format!("{title}: holds ({}).\n", finding.algorithm),
@@ -65,7 +71,7 @@ pub fn explain(history: &History, finding: &Finding) -> String {
         // few operations that show the violation by themselves. It returns `None` if the checker's
         // evidence needs no improvement, or cannot be improved.
         Verdict::Violated(evidence) => {
-            let narrowed = piece::narrowed(history, finding.level, evidence);
+            let narrowed = piece::narrowed_within(history, finding.level, evidence, budget);
             violated(history, finding.level, narrowed.as_ref().unwrap_or(evidence))
         }
     }
@@ -116,7 +122,7 @@ pub fn in_brief(history: &History, report: &Report) -> String {
     }
 }
 
-/// The steps of a contradiction, in the order in which to show them.
+/// The steps of a contradiction in the order in which to show them: the cycle, then its reasons.
 ///
 /// Some steps are facts ("the write of 2 had completed before the read was called"). Others are
 /// *inferred* from a reply ("but p read 1, as if the write of 2 came after that"), and are easier
@@ -126,11 +132,12 @@ pub fn in_brief(history: &History, report: &Report) -> String {
 /// Only one step is moved, even if the second is inferred too. If all steps are inferred, no fact
 /// could come first, and the order stays.
 pub(crate) fn in_reading_order(evidence: &Evidence) -> Vec<Edge> {
-    let mut steps = evidence.cycle.clone();
+    let (mut steps, reasons) = evidence.cycle_and_reasons();
     let is_inferred = |edge: &Edge| matches!(edge.why, Why::Overwrites | Why::WriteOrder);
     if steps.first().is_some_and(is_inferred) && !steps.iter().all(is_inferred) {
         steps.rotate_left(1);
     }
+    steps.extend(reasons);
     steps
 }
 
@@ -170,7 +177,11 @@ fn write_operations(out: &mut String, history: &History, evidence: &Evidence) {
 
 fn write_steps(out: &mut String, history: &History, evidence: &Evidence) {
     _ = writeln!(out, "  Because:");
-    for edge in in_reading_order(evidence).iter().take(LINES_MAX) {
+    let (cycle, _) = evidence.cycle_and_reasons();
+    for (index, edge) in in_reading_order(evidence).iter().take(LINES_MAX).enumerate() {
+        if index > 0 && index == cycle.len() {
+            _ = writeln!(out, "  The reasons for these steps:");
+        }
         _ = writeln!(out, "    - {}", step(history, edge));
     }
     if evidence.cycle.len() > LINES_MAX {

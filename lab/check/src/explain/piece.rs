@@ -13,7 +13,6 @@
 //! safe to remove, such as all operations on one element of a queue.
 //!
 //! A *pattern* is a common violation for which `sentence` has ready words, such as a stale read.
-//! An operation is named by its *position*, which is its index in the history.
 
 use crate::budget::Budget;
 use crate::history::{Call, History, ModelKind, NEVER, Operation, Outcome, Reply, Time};
@@ -46,7 +45,17 @@ const WORK_MAX: usize = 4_000_000;
 ///
 /// This costs some hundred checks of ever shorter histories, so it is done only for explanations.
 pub fn narrowed(history: &History, level: Level, evidence: &Evidence) -> Option<Evidence> {
-    if level != Level::Linearizable || evidence.sufficient {
+    narrowed_within(history, level, evidence, &Budget::default())
+}
+
+/// Like [`narrowed`], but stops at the deadline of `budget`.
+pub fn narrowed_within(
+    history: &History,
+    level: Level,
+    evidence: &Evidence,
+    budget: &Budget<'_>,
+) -> Option<Evidence> {
+    if level != Level::Linearizable || evidence.sufficient || budget.has_expired() {
         return None;
     }
     // If the keys were judged separately, only the key that failed matters.
@@ -64,13 +73,14 @@ pub fn narrowed(history: &History, level: Level, evidence: &Evidence) -> Option<
         return Some(described);
     }
 
-    let budget = Budget { steps_max: STEPS_MAX, ..Budget::default() };
+    let budget = Budget { steps_max: STEPS_MAX, threads: 1, ..*budget };
+    let work = WorkLimit::new(WORK_MAX, &budget);
     let mut violates =
         |history: &History| linearizable::check(history, &budget).0.decided() == Some(false);
     let part_history = history.restricted(&part);
-    // `smallest` handles only registers, and returns `None` for the other models.
-    let piece = smallest(&part_history, last_completion(history, evidence), &mut violates)
-        .or_else(|| smallest_of_units(&part_history, &mut violates))?;
+    let end = last_completion(history, evidence);
+    let piece = smallest_of_registers(&part_history, end, &work, &mut violates)
+        .or_else(|| smallest_of_units(&part_history, &work, &mut violates))?;
     let operations = translate(&piece, &part);
     if let Some(described) = sentence::describe(history, &operations, &part) {
         return Some(described);
@@ -91,6 +101,10 @@ pub fn narrowed(history: &History, level: Level, evidence: &Evidence) -> Option<
         // Otherwise cite the whole piece, and accuse its first impossible reply.
         _ => {
             let accused = operations[first_impossible(&alone, &mut violates)? as usize];
+            // A trial that was cut short counts as possible, and would shift the blame.
+            if budget.has_expired() {
+                return None;
+            }
             (operations, sentence::first_impossible(history, accused))
         }
     };
@@ -149,6 +163,7 @@ fn as_of_reply(history: &History, replies: &[u32], count: usize) -> History {
 /// Does the job of [`smallest`] for the models that have [`Units`], such as queues and sets.
 fn smallest_of_units(
     history: &History,
+    work: &WorkLimit<'_>,
     violates: &mut dyn FnMut(&History) -> bool,
 ) -> Option<Vec<u32>> {
     // A failed operation had no effect, so it is never needed.
@@ -158,12 +173,11 @@ fn smallest_of_units(
     if kept.len() > OPERATIONS_MAX || !violates(&history.restricted(&kept)) {
         return None;
     }
-    let mut work = WorkLimit::new(WORK_MAX);
     let mut trial = |ops: &[u32]| work.admit(ops.len()) && violates(&history.restricted(ops));
     // `shrink` returns whether it removed a unit. The units are computed again for each round,
     // because an element can be removed only after the reads that returned it. `Units::of` returns
     // `None` for a model without units, such as a mutex, which therefore gets no piece.
-    while Units::of(history, &kept)?.shrink(&mut kept, &mut trial) {}
+    while Units::of(history, &kept)?.shrink(&mut kept, work, &mut trial) {}
     Some(kept)
 }
 
@@ -191,11 +205,19 @@ pub fn smallest(
     end: Time,
     violates: &mut dyn FnMut(&History) -> bool,
 ) -> Option<Vec<u32>> {
+    smallest_of_registers(history, end, &WorkLimit::new(WORK_MAX, &Budget::default()), violates)
+}
+
+fn smallest_of_registers(
+    history: &History,
+    end: Time,
+    work: &WorkLimit<'_>,
+    violates: &mut dyn FnMut(&History) -> bool,
+) -> Option<Vec<u32>> {
     if !is_of_registers(history) || history.operations.len() > OPERATIONS_MAX || !violates(history)
     {
         return None;
     }
-    let mut work = WorkLimit::new(WORK_MAX);
     let mut trial = |ops: &[u32]| work.admit(ops.len()) && violates(&history.restricted(ops));
 
     let all: Vec<u32> = (0..history.operations.len() as u32).collect();
@@ -211,6 +233,9 @@ pub fn smallest(
     loop {
         let len_before = kept.len();
         remove_chunks(&mut kept, |kept, chunk| {
+            if work.is_reached() {
+                return false;
+            }
             // `with_needed_writes` puts back each write that a remaining read needs, so the rest
             // may be no shorter than before.
             let rest = with_needed_writes(history, kept, without(kept, chunk));
@@ -220,7 +245,9 @@ pub fn smallest(
             *kept = rest;
             true
         });
-        if let Some(prefix) = violating_prefix(history, &kept, &mut trial) {
+        if !work.is_reached()
+            && let Some(prefix) = violating_prefix(history, &kept, &mut trial)
+        {
             kept = prefix;
         }
         if kept.len() == len_before {

@@ -6,29 +6,38 @@
 //! *trial*: a whole check of the remaining operations. A list of n items needs about 2n trials if
 //! nothing can be removed, and far fewer if large chunks can.
 
+use std::cell::Cell;
 use std::ops::Range;
+
+use crate::budget::Budget;
 
 /// The work that each trial counts for in addition to its operations, so that trials of tiny
 /// histories also use up the limit. Its exact value is arbitrary.
 const TRIAL_OVERHEAD: usize = 8;
 
-/// A limit on the operations that all trials together may look at. Once it is reached, every trial
-/// is refused, and the caller keeps the chunk. The counter-example may then be larger than
-/// necessary, but it still fails the check.
-pub(crate) struct WorkLimit {
-    used: usize,
+/// A limit on the operations that all trials together may look at, and on the time. Once it is
+/// reached, every trial is refused, and the caller keeps the chunk. The counter-example may then be
+/// larger than necessary, but it still fails the check.
+pub(crate) struct WorkLimit<'a> {
+    used: Cell<usize>,
     limit: usize,
+    budget: Budget<'a>,
 }
 
-impl WorkLimit {
-    pub(crate) fn new(limit: usize) -> WorkLimit {
-        WorkLimit { used: 0, limit }
+impl<'a> WorkLimit<'a> {
+    pub(crate) fn new(limit: usize, budget: &Budget<'a>) -> WorkLimit<'a> {
+        WorkLimit { used: Cell::new(0), limit, budget: *budget }
     }
 
     /// Counts a trial with this number of operations, and returns whether it may run.
-    pub(crate) fn admit(&mut self, operations: usize) -> bool {
-        self.used += operations + TRIAL_OVERHEAD;
-        self.used <= self.limit
+    pub(crate) fn admit(&self, operations: usize) -> bool {
+        self.used.set(self.used.get() + operations + TRIAL_OVERHEAD);
+        !self.is_reached()
+    }
+
+    /// Preparing a trial takes a pass over its operations too, so callers ask this first.
+    pub(crate) fn is_reached(&self) -> bool {
+        self.used.get() > self.limit || self.budget.has_expired()
     }
 }
 

@@ -15,8 +15,8 @@
 //! An *observation* is a read or a successful compare-and-set, and its *sources* are the writes
 //! that it can have seen. A *rival* is another value of the register, which may have replaced the
 //! observed one. An answered operation *shows* the value that it wrote or read: the register
-//! certainly held that value at some moment during the operation. Operations are named by their
-//! positions in the history. Most patterns scan the register's operations once for each suspect.
+//! certainly held that value at some moment during the operation. Most patterns scan the register's
+//! operations once for each suspect.
 
 use smallvec::{SmallVec, smallvec};
 
@@ -414,6 +414,10 @@ impl Register<'_> {
         let mut cycle = self.proof_of_newer(old, of_order)?;
         if witness != writer {
             cycle.push(edge(writer, witness, Why::ReadsFrom));
+        }
+        // A second witness saw that write too, which closes the cycle.
+        if of_presence != witness && !rival.writers.contains(&of_presence) {
+            cycle.push(edge(writer, of_presence, Why::ReadsFrom));
         }
         cycle.push(edge(of_presence, old.by, Why::RealTime));
         cycle.push(edge(old.by, writer, Why::Overwrites));

@@ -6,9 +6,8 @@
 //! and removals, and only then with other reads. The patterns are our own; each takes at most one
 //! scan of the set's operations for a read, or for a pair of reads.
 //!
-//! Operations are named by their positions in the history. An operation is *acknowledged* if it got
-//! a reply. Otherwise it *failed*, and had no effect, or its outcome is unknown, and it may take
-//! effect at any time after its call.
+//! An operation is *acknowledged* if it got a reply. Otherwise it *failed*, and had no effect, or
+//! its outcome is unknown, and it may take effect at any time after its call.
 
 use hashbrown::{HashMap, HashSet};
 

@@ -17,6 +17,7 @@
 //! such a number into a position in the history.
 
 use super::reduce::{WorkLimit, minimize, without};
+use crate::budget::Budget;
 use crate::causal::order::{Extra, Readers, View, topological};
 use crate::causal::violation::{BadPattern, Step};
 use crate::history::{History, Key};
@@ -63,13 +64,22 @@ pub fn smallest(
     seed: &[Op],
     violates: &mut dyn FnMut(&ReadsFrom) -> bool,
 ) -> Vec<Op> {
-    let mut work = WorkLimit::new(WORK_MAX);
+    smallest_within(reads_from, seed, &Budget::default(), violates)
+}
+
+fn smallest_within(
+    reads_from: &ReadsFrom,
+    seed: &[Op],
+    budget: &Budget<'_>,
+    violates: &mut dyn FnMut(&ReadsFrom) -> bool,
+) -> Vec<Op> {
+    let work = WorkLimit::new(WORK_MAX, budget);
     let mut trial = |ops: &[Op]| work.admit(ops.len()) && violates(&reads_from.restricted(ops));
     let mut best = reads_from.with_sources(seed);
-    if !trial(&best) {
+    if !trial(&best) && !work.is_reached() {
         best = violating_window(reads_from, &mut trial);
     }
-    remove_unneeded(reads_from, &mut best, &mut trial);
+    remove_unneeded(reads_from, &mut best, &work, &mut trial);
 
     // That is only a local minimum, and the history may have a smaller violation elsewhere. So if
     // the result is too long to read, start again from a violating range of the history. That is
@@ -77,9 +87,9 @@ pub fn smallest(
     // history, or a limit has been reached.
     let is_too_long = best.len() > READABLE_MAX;
     let could_remove_any = best.len() < reads_from.len();
-    if is_too_long && could_remove_any {
+    if is_too_long && could_remove_any && !work.is_reached() {
         let mut other = violating_window(reads_from, &mut trial);
-        remove_unneeded(reads_from, &mut other, &mut trial);
+        remove_unneeded(reads_from, &mut other, &work, &mut trial);
         if other.len() < best.len() {
             best = other;
         }
@@ -91,9 +101,13 @@ pub fn smallest(
 fn remove_unneeded(
     reads_from: &ReadsFrom,
     ops: &mut Vec<Op>,
+    work: &WorkLimit<'_>,
     trial: &mut dyn FnMut(&[Op]) -> bool,
 ) {
     minimize(ops, |ops, chunk| {
+        if work.is_reached() {
+            return false;
+        }
         // `closed` drops the reads of each removed write, or they would be violations of their own.
         let rest = reads_from.closed(&without(ops, chunk));
         if !trial(&rest) {
@@ -187,9 +201,11 @@ pub(crate) fn evidence(
     reads_from: &ReadsFrom,
     history: &History,
     found: BadPattern,
+    budget: &Budget<'_>,
     find: &mut dyn FnMut(&ReadsFrom) -> Option<BadPattern>,
 ) -> Evidence {
-    let kept = smallest(reads_from, &found.operations, &mut |part| find(part).is_some());
+    let kept =
+        smallest_within(reads_from, &found.operations, budget, &mut |part| find(part).is_some());
     let kept = with_witnesses(reads_from, history, kept);
     let part = reads_from.restricted(&kept);
     // The steps of the original pattern may name removed operations, so search the part again.

@@ -18,7 +18,7 @@
 
 use hashbrown::{HashMap, HashSet};
 
-use super::reduce::remove_chunks;
+use super::reduce::{WorkLimit, remove_chunks};
 use crate::history::{Call, History, ModelKind, Operation, Outcome, Reply, Value};
 
 /// Groups of operations, by position in the history, that can only be removed as a whole.
@@ -76,10 +76,14 @@ impl Units {
     pub(super) fn shrink(
         mut self,
         kept: &mut Vec<u32>,
+        work: &WorkLimit<'_>,
         trial: &mut dyn FnMut(&[u32]) -> bool,
     ) -> bool {
         let len_before = kept.len();
         remove_chunks(&mut self.groups, |groups, chunk| {
+            if work.is_reached() {
+                return false;
+            }
             let removed: HashSet<u32, foldhash::fast::FixedState> =
                 groups[chunk.clone()].iter().flatten().copied().collect();
             let rest: Vec<u32> = kept.iter().copied().filter(|i| !removed.contains(i)).collect();

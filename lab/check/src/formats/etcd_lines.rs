@@ -41,13 +41,13 @@ pub(super) fn request(builder: &mut Builder, form: &Form<'_>) -> Result<Request,
         "delete" => Request::Delete(delete(builder, body)?),
         "txn" => Request::Txn(txn(builder, body)?),
         "lease_grant" => {
-            fields::check(&fields::LEASE_GRANT, body)?;
+            fields::check(builder, &fields::LEASE_GRANT, body)?;
             Request::LeaseGrant { id: number(body, "id", 0)?, ttl: number(body, "ttl", 0)? }
         }
-        "lease_revoke" => Request::LeaseRevoke { id: lease_id(body)? },
-        "keep_alive" => Request::LeaseKeepAlive { id: lease_id(body)? },
+        "lease_revoke" => Request::LeaseRevoke { id: lease_id(builder, body)? },
+        "keep_alive" => Request::LeaseKeepAlive { id: lease_id(builder, body)? },
         "compact" => {
-            fields::check(&fields::COMPACT, body)?;
+            fields::check(builder, &fields::COMPACT, body)?;
             Request::Compact { revision: number(body, "revision", 0)? }
         }
         // Only the revision in the reply to such a request is checked, so its body is not read.
@@ -57,13 +57,13 @@ pub(super) fn request(builder: &mut Builder, form: &Form<'_>) -> Result<Request,
 }
 
 /// The ID of the lease in a revocation or a keep-alive.
-fn lease_id(object: &Form<'_>) -> Result<i64, Malformed> {
-    fields::check(&fields::LEASE_ID, object)?;
+fn lease_id(builder: &mut Builder, object: &Form<'_>) -> Result<i64, Malformed> {
+    fields::check(builder, &fields::LEASE_ID, object)?;
     number(object, "id", 0)
 }
 
 fn range(builder: &mut Builder, object: &Form<'_>) -> Result<Range, Malformed> {
-    fields::check(&fields::RANGE, object)?;
+    fields::check(builder, &fields::RANGE, object)?;
     Ok(Range {
         key: key(builder, object)?,
         end: range_end(builder, object),
@@ -74,7 +74,7 @@ fn range(builder: &mut Builder, object: &Form<'_>) -> Result<Range, Malformed> {
 }
 
 fn put(builder: &mut Builder, object: &Form<'_>) -> Result<Put, Malformed> {
-    fields::check(&fields::PUT, object)?;
+    fields::check(builder, &fields::PUT, object)?;
     Ok(Put {
         key: key(builder, object)?,
         value: value(builder, object),
@@ -83,12 +83,12 @@ fn put(builder: &mut Builder, object: &Form<'_>) -> Result<Put, Malformed> {
 }
 
 fn delete(builder: &mut Builder, object: &Form<'_>) -> Result<DeleteRange, Malformed> {
-    fields::check(&fields::DELETE, object)?;
+    fields::check(builder, &fields::DELETE, object)?;
     Ok(DeleteRange { key: key(builder, object)?, end: range_end(builder, object) })
 }
 
 fn txn(builder: &mut Builder, object: &Form<'_>) -> Result<Txn, Malformed> {
-    fields::check(&fields::TXN, object)?;
+    fields::check(builder, &fields::TXN, object)?;
     Ok(Txn {
         compares: array(builder, object, "compare", compare)?,
         then: array(builder, object, "then", txn_op)?,
@@ -109,7 +109,7 @@ fn txn_op(builder: &mut Builder, form: &Form<'_>) -> Result<TxnOp, Malformed> {
 
 /// One condition of a transaction, such as `{"key":"a","target":"mod","result":"=","to":0}`.
 fn compare(builder: &mut Builder, object: &Form<'_>) -> Result<Compare, Malformed> {
-    fields::check(&fields::COMPARE, object)?;
+    fields::check(builder, &fields::COMPARE, object)?;
     let key = key(builder, object)?;
     let to = object.get("to").ok_or_else(|| object.expected("\"to\": what is compared with"))?;
     // `to` must be a number for every target but `value`, so it is converted only on demand.
@@ -134,12 +134,13 @@ fn compare(builder: &mut Builder, object: &Form<'_>) -> Result<Compare, Malforme
 }
 
 /// Parses the `reply` of an operation. It does not name its own kind, so `request` must show that.
+/// A read whose reply has only a count is marked in `request` with [`COUNT_ONLY`].
 pub(super) fn reply(
     builder: &mut Builder,
     object: &Form<'_>,
-    request: &Request,
+    request: &mut Request,
 ) -> Result<Reply, Malformed> {
-    fields::check(&fields::REPLY, object)?;
+    fields::check(builder, &fields::REPLY, object)?;
     let revision = number(object, "revision", 0)?;
     if let Some(error) = object.get_some("error") {
         // These three errors are definite answers, which can be checked: the revision was
@@ -155,45 +156,68 @@ pub(super) fn reply(
         return Ok(Reply { revision, body });
     }
     let body = match request {
-        Request::Range(_) if has_pairs(object)? => ReplyBody::Range(range_reply(builder, object)?),
+        Request::Range(range) => {
+            range_reply(builder, object, Some(range))?.map_or(ReplyBody::Nothing, ReplyBody::Range)
+        }
         Request::Delete(_) => ReplyBody::Deleted(number(object, "deleted", UNRECORDED)?),
-        Request::Txn(_) => ReplyBody::Txn {
-            replies: array(builder, object, "replies", txn_reply)?,
-            succeeded: flag(object, "succeeded")?,
-        },
-        // The other replies have only a revision. So has the reply to a read whose result was not
-        // recorded: taken for an empty range, it would claim that the keys do not exist.
+        Request::Txn(txn) => {
+            let succeeded = flag(object, "succeeded")?;
+            let branch = if succeeded == Some(false) { &mut txn.otherwise } else { &mut txn.then };
+            let mut steps = branch.iter_mut();
+            let replies = array(builder, object, "replies", |builder, reply| {
+                txn_reply(builder, reply, steps.next())
+            })?;
+            ReplyBody::Txn { succeeded, replies }
+        }
+        // The other replies have only a revision.
         _ => ReplyBody::Nothing,
     };
     Ok(Reply { revision, body })
 }
 
 /// The reply to one operation of a transaction.
-fn txn_reply(builder: &mut Builder, form: &Form<'_>) -> Result<TxnReply, Malformed> {
+fn txn_reply(
+    builder: &mut Builder,
+    form: &Form<'_>,
+    step: Option<&mut TxnOp>,
+) -> Result<TxnReply, Malformed> {
     let (name, body) = single_entry(form, EXPECTED_IN_TXN)?;
-    fields::check(&fields::REPLY, body)?;
+    fields::check(builder, &fields::REPLY, body)?;
     Ok(match name {
-        "range" if has_pairs(body)? => TxnReply::Range(range_reply(builder, body)?),
-        // `Put` is the only reply without a result, so it also stands for an unrecorded read.
-        "range" | "put" => TxnReply::Put,
+        "range" => {
+            let range = match step {
+                Some(TxnOp::Range(range)) => Some(range),
+                _ => None,
+            };
+            // `Put` is the only reply without a result, so it also stands for an unrecorded read.
+            range_reply(builder, body, range)?.map_or(TxnReply::Put, TxnReply::Range)
+        }
+        "put" => TxnReply::Put,
         "delete" => TxnReply::Deleted(number(body, "deleted", UNRECORDED)?),
         _ => return Err(form.expected(EXPECTED_IN_TXN)),
     })
 }
 
-/// Whether the pairs that a read returned are known. A `count` of 0 shows that there were none.
-fn has_pairs(reply: &Form<'_>) -> Result<bool, Malformed> {
-    Ok(reply.get("pairs").is_some() || number(reply, "count", UNRECORDED)? == 0)
-}
-
-/// The result of a read whose pairs are known.
-fn range_reply(builder: &mut Builder, object: &Form<'_>) -> Result<RangeReply, Malformed> {
-    let pairs = array(builder, object, "pairs", key_value)?;
-    Ok(RangeReply { pairs, count: number(object, "count", UNRECORDED)? })
+/// The result of a read; `None` if it was not recorded. Taken for an empty range, such a reply
+/// would claim that the keys do not exist.
+fn range_reply(
+    builder: &mut Builder,
+    object: &Form<'_>,
+    request: Option<&mut Range>,
+) -> Result<Option<RangeReply>, Malformed> {
+    let count = number(object, "count", UNRECORDED)?;
+    // A count of 0 shows that there were no pairs.
+    if object.get("pairs").is_none() && count != 0 {
+        match request {
+            Some(range) if count != UNRECORDED => range.limit = COUNT_ONLY,
+            _ => return Ok(None),
+        }
+    }
+    Ok(Some(RangeReply { pairs: array(builder, object, "pairs", key_value)?, count }))
 }
 
 fn key_value(builder: &mut Builder, object: &Form<'_>) -> Result<KeyValue, Malformed> {
-    fields::check(&fields::PAIR, object)?;
+    fields::check(builder, &fields::PAIR, object)?;
     let key = key(builder, object)?;
     state_of_key(builder, key, object)
 }
@@ -218,9 +242,9 @@ pub(super) fn add_watch(
     object: &Form<'_>,
     line: u32,
 ) -> Result<(), Malformed> {
-    fields::check(&fields::WATCH_LINE, object)?;
+    fields::check(builder, &fields::WATCH_LINE, object)?;
     let request = object.get("watch").ok_or_else(|| object.expected("\"watch\""))?;
-    fields::check(&fields::WATCH_REQUEST, request)?;
+    fields::check(builder, &fields::WATCH_REQUEST, request)?;
     // The client appears only in messages, so it may be left out.
     let client = number(request, "client", 0)?;
     let key = key(builder, request)?;
@@ -244,7 +268,7 @@ fn watch_response(
     time_scale: TimeScale,
     object: &Form<'_>,
 ) -> Result<WatchResponse, Malformed> {
-    fields::check(&fields::WATCH_RESPONSE, object)?;
+    fields::check(builder, &fields::WATCH_RESPONSE, object)?;
     let is_progress = is_set(object, "progress")?;
     let kind = if is_progress { ResponseKind::Progress } else { ResponseKind::Events };
     let events = array(builder, object, "events", watch_event)?;
@@ -261,7 +285,7 @@ fn watch_response(
 }
 
 fn watch_event(builder: &mut Builder, object: &Form<'_>) -> Result<WatchEvent, Malformed> {
-    fields::check(&fields::WATCH_EVENT, object)?;
+    fields::check(builder, &fields::WATCH_EVENT, object)?;
     let key = key(builder, object)?;
     let change = match object.get("type").and_then(Form::name) {
         Some("put") => Change::Put(value(builder, object)),
@@ -276,7 +300,7 @@ fn watch_event(builder: &mut Builder, object: &Form<'_>) -> Result<WatchEvent, M
         // state to compare either, and is read like `null`.
         Some(previous) if previous.map().is_none() => Some(None),
         Some(previous) => {
-            fields::check(&fields::PAIR, previous)?;
+            fields::check(builder, &fields::PAIR, previous)?;
             Some(Some(state_of_key(builder, key, previous)?))
         }
     };
@@ -344,7 +368,7 @@ fn array<T, Members: FromIterator<T>>(
     builder: &mut Builder,
     object: &Form<'_>,
     name: &str,
-    parse_member: impl Fn(&mut Builder, &Form<'_>) -> Result<T, Malformed>,
+    mut parse_member: impl FnMut(&mut Builder, &Form<'_>) -> Result<T, Malformed>,
 ) -> Result<Members, Malformed> {
     let members = match object.get_some(name) {
         None => &[],
@@ -353,22 +377,4 @@ fn array<T, Members: FromIterator<T>>(
         }
     };
     members.iter().map(|member| parse_member(builder, member)).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use crate::formats::form::{Notation, parse};
-
-    #[test]
-    fn omitted_pairs_are_known_only_from_a_count_of_zero() {
-        for (text, is_known) in [
-            (r#"{"count":1}"#, false),
-            (r#"{"revision":2}"#, false),
-            (r#"{"count":0}"#, true),
-            (r#"{"pairs":[],"count":1}"#, true),
-        ] {
-            let reply = parse(text, Notation::Json).unwrap();
-            assert_eq!(super::has_pairs(&reply), Ok(is_known), "{text}");
-        }
-    }
 }

@@ -81,7 +81,7 @@ impl EventParser<'_> {
         if map.map().is_none() {
             return Err(map.expected("an operation as a map"));
         }
-        self.field_checker.check(map)?;
+        self.field_checker.check(&mut self.script.builder, map)?;
         // An event that no client made is not an operation on the store, and is skipped. But an
         // event without the field is kept: some histories name no processes, and the script then
         // assigns them.

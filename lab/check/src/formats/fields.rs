@@ -3,9 +3,10 @@
 //! Histories contain fields that the checker does not need (`:node`, `:error`), which are skipped.
 //! But a misspelt field would be skipped as well, and the operation checked without it: if `end` is
 //! called `stop`, a completed operation has an unknown outcome, which agrees with everything. So a
-//! field is refused if it resembles a missing one.
+//! field is refused if it resembles a missing one, and other unknown fields get a warning.
 
 use super::form::{Form, Malformed};
+use crate::builder::Builder;
 
 /// The field names of one kind of object.
 pub(super) struct Schema {
@@ -48,8 +49,20 @@ const SYNONYMS: &[(&str, &str)] = &[
 
 /// Additional fields that many histories have. They are never taken for mistakes, even if a schema
 /// has a similar name. For example, a watch event may have a pair's `create` and no `created`.
-const HARMLESS: &[&str] =
-    &["time", "index", "error", "node", "line", "link", "position", "final?", "create"];
+const HARMLESS: &[&str] = &[
+    "time",
+    "index",
+    "error",
+    "node",
+    "line",
+    "link",
+    "position",
+    "final?",
+    "create",
+    "note",
+    "exception",
+    "refusal",
+];
 
 /// An operation in our own format.
 pub(super) const OPERATION: Schema = Schema {
@@ -108,7 +121,11 @@ pub(super) const EVENT: Schema = Schema {
 };
 
 /// Refuses an object with an unknown field that resembles a field that the object lacks.
-pub(super) fn check(schema: &Schema, object: &Form<'_>) -> Result<(), Malformed> {
+pub(super) fn check(
+    builder: &mut Builder,
+    schema: &Schema,
+    object: &Form<'_>,
+) -> Result<(), Malformed> {
     // A value that is not an object has no names to check, and a key that is not a text cannot be a
     // misspelt name. Whether either is acceptable is the caller's decision.
     for (field, _) in object.map().unwrap_or_default() {
@@ -123,8 +140,16 @@ pub(super) fn check(schema: &Schema, object: &Form<'_>) -> Result<(), Malformed>
         {
             return Err(schema.misspelt(field, name, meant));
         }
+        warn_of_unknown(builder, name);
     }
     Ok(())
+}
+
+/// An unknown field may hold a result, or change the meaning of a request.
+fn warn_of_unknown(builder: &mut Builder, name: &str) {
+    if !HARMLESS.contains(&name) {
+        builder.warn_of_unknown_field(name);
+    }
 }
 
 /// Does the same as [`check`] for the millions of operations of a history. It remembers results,
@@ -142,7 +167,11 @@ impl FieldChecker {
         FieldChecker { schema, unrelated_names: Vec::new(), last_names: Vec::new() }
     }
 
-    pub(super) fn check(&mut self, object: &Form<'_>) -> Result<(), Malformed> {
+    pub(super) fn check(
+        &mut self,
+        builder: &mut Builder,
+        object: &Form<'_>,
+    ) -> Result<(), Malformed> {
         let entries = object.map().unwrap_or_default();
         // A key that is not a text is never refused, so all such keys may count as the name "".
         let names = entries.iter().map(|(field, _)| field.name().unwrap_or_default());
@@ -166,6 +195,7 @@ impl FieldChecker {
                 Some(_) => {}
                 None => self.unrelated_names.push(name.to_string()),
             }
+            warn_of_unknown(builder, name);
         }
         self.last_names = names.map(str::to_string).collect();
         Ok(())

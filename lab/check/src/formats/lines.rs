@@ -165,7 +165,7 @@ impl<'a> LineBuffer<'a> {
     }
 
     fn apply_header(&mut self, header: &Form<'_>) -> Result<(), Malformed> {
-        fields::check(&fields::HEADER, header)?;
+        fields::check(&mut self.builder, &fields::HEADER, header)?;
         // Another version may give the fields another meaning, so it is refused.
         if let Some(version) = header.get("version")
             && version.whole_number() != Some(1)
@@ -212,7 +212,7 @@ impl<'a> LineBuffer<'a> {
         if object.map().is_none() {
             return Err(object.expected("an operation as an object"));
         }
-        self.field_checker.check(object)?;
+        self.field_checker.check(&mut self.builder, object)?;
         let common = self.parse_common_fields(object, line)?;
         match object.get_some("request") {
             Some(request) => self.add_etcd_operation(common, request, object.get_some("reply")),
@@ -281,13 +281,13 @@ impl<'a> LineBuffer<'a> {
     ) -> Result<(), Malformed> {
         self.is_etcd = true;
         let builder = &mut self.builder;
-        let request = etcd_lines::request(builder, request)?;
+        let mut request = etcd_lines::request(builder, request)?;
         let outcome = match (common.status, reply) {
             (Status::Fail, _) => Outcome::Failed,
             // Without a recorded reply, nothing shows what the store did with the request.
             (Status::Info, _) | (Status::Ok, None) => Outcome::Unknown,
             (Status::Ok, Some(reply)) => {
-                let reply = etcd_lines::reply(builder, reply, &request)?;
+                let reply = etcd_lines::reply(builder, reply, &mut request)?;
                 Outcome::Ok(Reply::Etcd(Box::new(reply)))
             }
         };
@@ -445,23 +445,55 @@ fn convert(
         builder.push_each(&drain, &elements);
         return Ok(());
     }
-    let outcome = match (common.status, result) {
-        (Status::Fail, _) => Outcome::Failed,
-        (Status::Info, _) => Outcome::Unknown,
-        // An operation has one reply. If the line has a `result`, that is the reply, and `returned`
-        // is not used.
-        (Status::Ok, ResultField::Flag(flag)) => Outcome::Ok(Reply::Flag(flag)),
-        (Status::Ok, ResultField::Number(number)) => Outcome::Ok(Reply::Number(number)),
-        (Status::Ok, ResultField::Absent) => {
-            // The reply may correct the call. A `generate`, for example, learns its ID from the
-            // reply.
-            let (corrected_call, reply) =
-                interpretation.reply(builder, function, &call, returned)?;
-            call = corrected_call.unwrap_or(call);
-            Outcome::Ok(reply)
-        }
-    };
+    let outcome =
+        match (common.status, checked_result(interpretation.model, &call, function, result)?) {
+            (Status::Fail, _) => Outcome::Failed,
+            (Status::Info, _) => Outcome::Unknown,
+            // An operation has one reply. If the line has a `result`, that is the reply, and `returned`
+            // is not used.
+            (Status::Ok, ResultField::Flag(flag)) => Outcome::Ok(Reply::Flag(flag)),
+            (Status::Ok, ResultField::Number(number)) => Outcome::Ok(Reply::Number(number)),
+            (Status::Ok, ResultField::Absent) => {
+                // The reply may correct the call. A `generate`, for example, learns its ID from the
+                // reply.
+                let (corrected_call, reply) =
+                    interpretation.reply(builder, function, &call, returned)?;
+                call = corrected_call.unwrap_or(call);
+                Outcome::Ok(reply)
+            }
+        };
     let operation = common.operation(builder, key, call, outcome);
     builder.push(operation);
     Ok(())
+}
+
+/// Refuses a `result` that the model would not compare. It would replace the `value` as the reply.
+fn checked_result(
+    model: ModelKind,
+    call: &Call,
+    function: Function,
+    result: ResultField,
+) -> Result<ResultField, Expected> {
+    let has_flag = matches!(call, Call::Cas { .. } | Call::Acquire)
+        || (matches!(call, Call::Add(_) | Call::Remove(_)) && function != Function::Generate);
+    let has_number = match call {
+        Call::Write(_) | Call::Cas { .. } => model == ModelKind::Versioned,
+        Call::Read | Call::Increment(_) => model == ModelKind::Counter,
+        _ => *call == Call::Acquire,
+    };
+    match result {
+        ResultField::Absent => Ok(result),
+        ResultField::Flag(_) if has_flag => Ok(result),
+        ResultField::Number(_) if has_number => Ok(result),
+        // This only repeats that the operation succeeded.
+        ResultField::Flag(true) if !matches!(call, Call::Read | Call::Dequeue) => {
+            Ok(ResultField::Absent)
+        }
+        ResultField::Flag(_) | ResultField::Number(_) => Err(format!(
+            "no such \"result\" for {} in the model {}; what was read belongs in \"value\", and \
+             an operation that had no effect has \"type\":\"fail\"",
+            function.name(),
+            model.name()
+        )),
+    }
 }

@@ -81,7 +81,9 @@ fn to_versioned_call(
         _ => None,
     };
     // Without a recorded version, the reply says only that the call succeeded.
-    (corrected_call, version_number.map_or(Reply::Done, Reply::Number))
+    // The completion of a deletion may repeat the version that it removed. It created none.
+    let created = version_number.filter(|_| *call != Call::Delete);
+    (corrected_call, created.map_or(Reply::Done, Reply::Number))
 }
 
 fn to_read(builder: &mut Builder, model: ModelKind, returned: RawValue) -> Result<Reply, Expected> {

@@ -11,7 +11,7 @@ use crate::budget::Budget;
 use crate::evidence::without_success;
 use crate::explain::words;
 use crate::history::History;
-use crate::verdict::{Evidence, Finding, Level, Verdict};
+use crate::verdict::{Evidence, Finding, Level, Verdict, WatchFinding};
 
 /// A guarantee that only some workloads have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -39,6 +39,26 @@ pub enum Guarantee {
     /// of its process. It needs a search of its own, so an assessment has it only after
     /// [`include`](crate::assessment::Assessment::include).
     StrongSessionSnapshotIsolation,
+    /// Watches: events come in the order of their revisions.
+    Ordered,
+    /// Watches: no change is delivered twice.
+    Unique,
+    /// Watches: the events of one revision come in one response.
+    Atomic,
+    /// Watches: the events are exactly the changes from the first event to the last.
+    Reliable,
+    /// Watches: a stream begins with the first change from its start revision on.
+    Resumable,
+    /// Watches: a progress notification comes after all changes up to its revision.
+    Bookmarkable,
+    /// Watches: every event is about a watched key, from the start revision on.
+    Filter,
+    /// Watches: an event has the right previous value.
+    Previous,
+    /// Watches: an event says "created" exactly if its key did not exist.
+    Created,
+    /// Leases: none ends early, and none is renewed after it was revoked.
+    LeaseTiming,
 }
 
 impl Guarantee {
@@ -53,6 +73,16 @@ impl Guarantee {
         Guarantee::ConstantTotal,
         Guarantee::Bank,
         Guarantee::StrongSessionSnapshotIsolation,
+        Guarantee::Ordered,
+        Guarantee::Unique,
+        Guarantee::Atomic,
+        Guarantee::Reliable,
+        Guarantee::Resumable,
+        Guarantee::Bookmarkable,
+        Guarantee::Filter,
+        Guarantee::Previous,
+        Guarantee::Created,
+        Guarantee::LeaseTiming,
     ];
 
     /// The name in `--json` and `--require`.
@@ -86,6 +116,16 @@ impl Guarantee {
             Guarantee::StrongSessionSnapshotIsolation => {
                 ("strong_session_snapshot_isolation", "strong session snapshot isolation")
             }
+            Guarantee::Ordered => ("ordered", "the watch guarantee \"ordered\""),
+            Guarantee::Unique => ("unique", "the watch guarantee \"unique\""),
+            Guarantee::Atomic => ("atomic", "the watch guarantee \"atomic\""),
+            Guarantee::Reliable => ("reliable", "the watch guarantee \"reliable\""),
+            Guarantee::Resumable => ("resumable", "the watch guarantee \"resumable\""),
+            Guarantee::Bookmarkable => ("bookmarkable", "the watch guarantee \"bookmarkable\""),
+            Guarantee::Filter => ("filter", "the watch guarantee \"filter\""),
+            Guarantee::Previous => ("previous", "the watch guarantee \"previous\""),
+            Guarantee::Created => ("created", "the watch guarantee \"created\""),
+            Guarantee::LeaseTiming => ("lease_timing", "lease timing"),
         }
     }
 }
@@ -118,6 +158,15 @@ impl GuaranteeFinding {
         let verdict = without_success(history).unwrap_or_else(|| check(history));
         let elapsed = budget.watcher.now().saturating_sub(begin);
         GuaranteeFinding { guarantee, verdict, algorithm, elapsed }
+    }
+
+    /// The finding on a guarantee of watches or leases; `None` if `findings` do not have it.
+    pub(crate) fn among(findings: &[WatchFinding], guarantee: Guarantee) -> Option<Self> {
+        let mut findings = findings.iter();
+        let found =
+            findings.find(|found| Guarantee::by_name(found.guarantee) == Some(guarantee))?;
+        let verdict = found.verdict.clone();
+        Some(GuaranteeFinding { guarantee, verdict, algorithm: "watches", elapsed: Duration::ZERO })
     }
 
     /// Copies the verdict into a finding on a consistency level that requires this guarantee. For

@@ -19,6 +19,7 @@ use serde_json::{Value as Json, json};
 
 pub(crate) use render::{Bar, BarKind, Page, ShownOperations, render};
 
+use crate::budget::Budget;
 use crate::explain::{self, words};
 use crate::history::{Call, Clock, History, Operation, Outcome, Reply, Table, Value};
 use crate::verdict::{Evidence, Finding, Report, Staleness, Verdict, Why};
@@ -41,6 +42,11 @@ pub const OPERATIONS_SHOWN_MAX: usize = 250_000;
 /// assert!(!page.contains("http"), "nothing is loaded from anywhere");
 /// ```
 pub fn page(history: &History, report: &Report) -> String {
+    page_within(history, report, &Budget::default())
+}
+
+/// Like [`page`], but the search for a small counter-example stops at the deadline of `budget`.
+pub fn page_within(history: &History, report: &Report, budget: &Budget<'_>) -> String {
     // The window is centred on the first cited operation. The evidence of the strongest level comes
     // first, so a long history is shown around the violation of that level.
     let cited: Vec<u32> =
@@ -55,7 +61,11 @@ pub fn page(history: &History, report: &Report) -> String {
         processes: names(&history.processes),
         keys: names(&history.keys),
         bars: operations.map(|operation| bar(history, operation)).collect(),
-        findings: report.findings.iter().map(|one| finding_json(history, &shown, one)).collect(),
+        findings: report
+            .findings
+            .iter()
+            .map(|one| finding_json(history, &shown, one, budget))
+            .collect(),
     };
     let warnings: Vec<String> = report
         .warnings
@@ -107,12 +117,17 @@ fn staleness_json(staleness: &Staleness) -> Json {
 
 /// A finding as the script reads it. It names operations by their *place*: their index among the
 /// bars, which differs from their position in the history if only a window is shown.
-fn finding_json(history: &History, shown: &ShownOperations, finding: &Finding) -> Json {
+fn finding_json(
+    history: &History,
+    shown: &ShownOperations,
+    finding: &Finding,
+    budget: &Budget<'_>,
+) -> Json {
     let mut out = json!({
         "level": finding.level.name(),
         "title": finding.level.title_in(history.model),
         "algorithm": finding.algorithm,
-        "text": explain::explain(history, finding),
+        "text": explain::explain_within(history, finding, budget),
     });
     match &finding.verdict {
         Verdict::Holds(witness) => {
@@ -132,7 +147,8 @@ fn finding_json(history: &History, shown: &ShownOperations, finding: &Finding) -
             // those need not contradict one another. Prefer a few operations that show the
             // violation by themselves. If none are found, or the evidence is good enough already,
             // `narrowed` is `None`.
-            let narrowed = explain::piece::narrowed(history, finding.level, evidence);
+            let narrowed =
+                explain::piece::narrowed_within(history, finding.level, evidence, budget);
             let evidence = narrowed.as_ref().unwrap_or(evidence);
             out["verdict"] = json!("violated");
             out["headline"] = json!(explain::headline(history, finding.level, evidence));

@@ -20,6 +20,7 @@ use crate::explain::{sentence, words};
 use crate::history::{
     Call, Datum, History, Key, ModelKind, NEVER, Operation, Outcome, Reply, is_local,
 };
+use crate::model::specification::{Respects, confirm};
 use crate::model::store::{Names, Origin, StoreModel};
 use crate::model::{
     Bag, Bank, Counter, KeyValue, Model, Mutex, PriorityQueue, Queue, Register, Set, Stack,
@@ -30,6 +31,20 @@ use crate::verdict::{Evidence, Exhausted, Verdict, Witness};
 /// Checks some operations by the search alone, even if a faster algorithm applies. `part` has their
 /// positions in the history, ascending. Tests compare the faster algorithms with this verdict.
 pub fn search_part(history: &History, part: &[u32], budget: &Budget<'_>) -> Verdict {
+    confirm_linearization(history, part, search_with_model(history, part, budget))
+}
+
+/// Replays the order of a verdict that holds through the model's specification.
+pub(super) fn confirm_linearization(history: &History, part: &[u32], verdict: Verdict) -> Verdict {
+    // The orders of etcd's store are found by executing its specification, on the history itself.
+    if history.model == ModelKind::Etcd {
+        return verdict;
+    }
+    confirm(history, part, Respects::RealTime, verdict)
+}
+
+/// Like [`search_part`], for a caller that confirms the order itself.
+pub(super) fn search_with_model(history: &History, part: &[u32], budget: &Budget<'_>) -> Verdict {
     match history.model {
         ModelKind::Register => run(history, part, &Register { initial: history.initial }, budget),
         ModelKind::KeyValue => run(history, part, &KeyValue { history }, budget),

@@ -10,7 +10,7 @@
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use super::any_model::search_part;
+use super::any_model::search_with_model;
 use super::merge::Merger;
 use crate::budget::Budget;
 use crate::explain::words;
@@ -48,7 +48,7 @@ pub(super) fn judge(history: &History, part: &[u32], budget: &Budget<'_>) -> Opt
         if let Some(evidence) = new_twice(history, &operations) {
             return Some(Verdict::Violated(evidence));
         }
-        match search_part(history, &operations, budget) {
+        match search_with_model(history, &operations, budget) {
             Verdict::Holds(witness) => merger.add(history, &witness.order),
             violated @ Verdict::Violated(_) => return Some(violated),
             // Continue, because a later element may still show a violation.

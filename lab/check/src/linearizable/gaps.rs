@@ -1,11 +1,10 @@
 //! Narrows down what can have created a revision of etcd's store that no reply claims.
 //!
-//! The store's *revision* grows by one with each change of its keys. If two puts are answered with
-//! the revisions 4 and 6, and no reply claims 5, then revision 5 is a *gap*. The *candidates* for a
-//! gap are the operations of unknown outcome, and the expiries of leases, which delete the keys
-//! that are attached to the lease. [`revisions`](super::revisions) *replays* the store in order of
-//! revision, and backtracks over the candidates. So each candidate that is ruled out here saves a
-//! whole branch.
+//! If two puts are answered with the revisions 4 and 6, and no reply claims 5, then revision 5 is a
+//! *gap*. The *candidates* for a gap are the operations of unknown outcome, and the expiries of
+//! leases, which delete the keys that are attached to the lease. [`revisions`](super::revisions)
+//! *replays* the store in order of revision, and backtracks over the candidates. So each candidate
+//! that is ruled out here saves a whole branch.
 //!
 //! Later replies and watch events may show what changed in a gap. For example, a read returns key
 //! "a" with value 1, last modified at revision 5. Only a put of 1 to "a" can then fill gap 5.
@@ -16,10 +15,10 @@
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use super::ranking::{Binds, Ranking};
+use super::ranking::Ranking;
 use crate::etcd::{Change, DeleteRange, KeyValue, Put, RangeEnd, ReplyBody, Request};
-use crate::etcd::{Txn, TxnOp, TxnReply};
-use crate::history::{Call, History, Key, Operation, Reply, Time, Value};
+use crate::etcd::{Txn, TxnOp, TxnReply, WatchStream};
+use crate::history::{Call, History, Key, Operation, Outcome, Reply, Value};
 use crate::model::store::{Entry, Names, Slot, Store};
 
 /// What may have created a revision that no reply claims.
@@ -45,52 +44,91 @@ struct SeenChange {
 /// The seen changes, by the revision at which they happened.
 type SeenChanges = HashMap<i64, Vec<SeenChange>, FixedState>;
 
-/// What a history reveals about its gaps.
+/// What a history reveals about its gaps, and about the causes of its refusals.
 pub(super) struct Clues<'a> {
     history: &'a History,
-    /// What limits when an operation took effect: real time, for linearizability, or only the order
-    /// within its process (its *session*), for sequential consistency.
-    binds: Binds,
-    /// The operations of unknown outcome, in order of invocation.
-    unknown: &'a [u32],
-    /// For each of those, the highest revision that its process had seen before invoking it.
-    session_revisions: Vec<i64>,
+    ranking: &'a Ranking,
     seen: SeenChanges,
+    /// The compactions that took effect or may have, each after its revision, ascending. At one
+    /// revision, an answered compaction is first.
+    compactions: Vec<(i64, u32)>,
+    /// The grants of each lease ID that took effect or may have.
+    grants: HashMap<i64, Vec<u32>, FixedState>,
+    /// Whether a request names a lease to revoke.
+    has_revocations: bool,
 }
 
 impl<'a> Clues<'a> {
-    pub(super) fn new(history: &'a History, ranking: &'a Ranking, binds: Binds) -> Clues<'a> {
+    /// `streams` are the watches whose events count as seen changes.
+    pub(super) fn new(
+        history: &'a History,
+        ranking: &'a Ranking,
+        streams: &[WatchStream],
+    ) -> Clues<'a> {
         // Collecting the changes takes a pass over all replies, so skip it if it is of little use.
         // Without operations of unknown outcome, the only candidates are expiries. Only a seen
         // deletion tells one expiry from another, and only a watch shows deletions.
-        let needs_changes = !ranking.unknown.is_empty() || !history.watches.is_empty();
-        Clues {
+        let needs_changes = !ranking.unknown.is_empty() || !streams.is_empty();
+        let mut clues = Clues {
             history,
-            binds,
-            unknown: &ranking.unknown,
-            session_revisions: session_revisions(history, ranking),
-            seen: if needs_changes { seen_changes(history) } else { SeenChanges::default() },
+            ranking,
+            seen: if needs_changes {
+                seen_changes(history, streams)
+            } else {
+                SeenChanges::default()
+            },
+            compactions: Vec::new(),
+            grants: HashMap::default(),
+            has_revocations: false,
+        };
+        for i in ranking.movable() {
+            let operation = &history.operations[i as usize];
+            let is_refused = matches!(&operation.outcome, Outcome::Ok(Reply::Etcd(reply)) if reply.body.is_refusal());
+            let Call::Etcd(request) = &operation.call else { continue };
+            match **request {
+                _ if is_refused => {}
+                Request::Compact { revision } => clues.compactions.push((revision, i)),
+                Request::LeaseGrant { id, .. } => clues.grants.entry(id).or_default().push(i),
+                Request::LeaseRevoke { .. } => clues.has_revocations = true,
+                _ => {}
+            }
         }
+        let is_unknown = |i: u32| history.operations[i as usize].is_unknown();
+        clues.compactions.sort_by_key(|&(revision, i)| (revision, is_unknown(i)));
+        clues
     }
 
-    /// The candidates for the next revision of `store`, the most promising first.
-    ///
-    /// `deadline` is the earliest completion of an operation that comes after the gap. `used` has
-    /// the operations that fill other gaps.
+    /// The compactions above a revision, ascending, each after its own revision.
+    pub(super) fn compactions_after(&self, revision: i64) -> &[(i64, u32)] {
+        &self.compactions[self.compactions.partition_point(|(other, _)| *other <= revision)..]
+    }
+
+    pub(super) fn grants_of(&self, lease: i64) -> &[u32] {
+        self.grants.get(&lease).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn is_granted(&self, lease: i64) -> bool {
+        self.grants.contains_key(&lease)
+    }
+
+    pub(super) fn has_compactions_or_leases(&self) -> bool {
+        !self.compactions.is_empty() || !self.grants.is_empty() || self.has_revocations
+    }
+
+    /// The candidates for the next revision of `store`, the most promising first. `is_placed` says
+    /// which operations have taken effect already.
     pub(super) fn candidates(
         &self,
         names: &Names,
         store: &Store,
-        deadline: Time,
-        used: &[u32],
+        is_placed: &[bool],
     ) -> Vec<Candidate> {
         let revision = store.revision + 1;
         let seen = self.seen.get(&revision).map_or(&[][..], Vec::as_slice);
         let mut candidates = Vec::new();
-        for (&i, &session_revision) in self.unknown.iter().zip(&self.session_revisions) {
+        for &i in &self.ranking.unknown {
             let operation = &self.history.operations[i as usize];
-            let is_early_enough = self.is_early_enough(i, session_revision, revision, deadline);
-            if is_early_enough && !used.contains(&i) && can_cause_all(operation, seen) {
+            if self.is_available(i, store, is_placed) && can_cause_all(operation, seen) {
                 candidates.push(Candidate::Operation(i));
             }
         }
@@ -113,56 +151,30 @@ impl<'a> Clues<'a> {
     }
 
     /// The grants of unknown outcome that must run before the operation `i`, so that it can create
-    /// the next revision of `store`. `deadline` and `used` are as for [`Clues::candidates`].
+    /// the next revision of `store`.
     ///
     /// etcd refuses a put whose lease has ended, but the lease's ID can be granted again. A grant
     /// creates no revision, so it never fills a gap, and must be found through the put that needs
     /// it. For example, lease 7 is revoked, a grant of 7 gets no reply, and a put with lease 7
     /// succeeds. That grant must have taken effect.
-    pub(super) fn needed_grants(
-        &self,
-        store: &Store,
-        i: u32,
-        deadline: Time,
-        used: &[u32],
-    ) -> Vec<u32> {
+    pub(super) fn needed_grants(&self, store: &Store, i: u32, is_placed: &[bool]) -> Vec<u32> {
         let mut ended_leases = attached_leases(&self.history.operations[i as usize]);
         ended_leases.retain(|&lease| store.is_revoked(lease));
-        let mut grants = Vec::new();
-        for (&grant, &session_revision) in self.unknown.iter().zip(&self.session_revisions) {
-            if ended_leases.is_empty() {
-                break;
-            }
-            if let Call::Etcd(request) = &self.history.operations[grant as usize].call
-                && let Request::LeaseGrant { id, .. } = **request
-                && ended_leases.contains(&id)
-                && !used.contains(&grant)
-                && self.is_early_enough(grant, session_revision, store.revision + 1, deadline)
-            {
-                // One grant is enough for a lease. Any equal grants stay unused for later gaps.
-                ended_leases.retain(|&lease| lease != id);
-                grants.push(grant);
-            }
-        }
-        grants
+        ended_leases.sort_unstable();
+        ended_leases.dedup();
+        // One grant is enough for a lease. Any equal grants stay unused for later gaps.
+        let is_usable = |&grant: &u32| {
+            self.history.operations[grant as usize].is_unknown()
+                && self.is_available(grant, store, is_placed)
+        };
+        let first_usable = |lease| self.grants_of(lease).iter().copied().find(is_usable);
+        ended_leases.into_iter().filter_map(first_usable).collect()
     }
 
-    /// Whether the operation `i` of unknown outcome was invoked early enough to create `revision`,
-    /// or to take effect just before it. `session_revision` is the highest revision that its
-    /// process had seen before, and `deadline` is the earliest completion after the gap.
-    fn is_early_enough(
-        &self,
-        i: u32,
-        session_revision: i64,
-        revision: i64,
-        deadline: Time,
-    ) -> bool {
-        match self.binds {
-            // If it was invoked after the deadline, it follows an operation that is after the gap.
-            Binds::RealTime => self.history.operations[i as usize].invoked <= deadline,
-            // If its process had seen the revision already, it came too late to create it.
-            Binds::Session => session_revision < revision,
-        }
+    /// Whether the operation `i` of unknown outcome has not taken effect, and may do so before the
+    /// next revision: it follows no operation that has seen that revision.
+    fn is_available(&self, i: u32, store: &Store, is_placed: &[bool]) -> bool {
+        !is_placed[i as usize] && self.ranking.earliest(i) <= store.revision
     }
 
     /// Whether a candidate may delete `key`, which is attached to `lease`.
@@ -186,35 +198,9 @@ impl<'a> Clues<'a> {
     }
 }
 
-/// For each operation of unknown outcome, the highest revision in an earlier reply to its process.
-/// It is 0 if there was no such reply. If the order within each process must hold, the operation
-/// can only create a later revision.
-fn session_revisions(history: &History, ranking: &Ranking) -> Vec<i64> {
-    if ranking.unknown.is_empty() {
-        return Vec::new();
-    }
-    let process_of = |i: u32| history.operations[i as usize].process.0 as usize;
-    let mut answered: Vec<(u32, i64)> =
-        ranking.ranked.iter().map(|ranked| (ranked.operation, ranked.revision)).collect();
-    // `ranked` is sorted by revision. Sort it by position, as `unknown` is, so that one walk
-    // through both lists meets each operation after all earlier operations of its process.
-    answered.sort_unstable();
-    let mut answered = answered.into_iter().peekable();
-    let mut highest_by_process = vec![0; history.processes.len()];
-    let mut revisions = Vec::with_capacity(ranking.unknown.len());
-    for &unknown in &ranking.unknown {
-        while let Some((earlier, revision)) = answered.next_if(|&(i, _)| i < unknown) {
-            let highest = &mut highest_by_process[process_of(earlier)];
-            *highest = revision.max(*highest);
-        }
-        revisions.push(highest_by_process[process_of(unknown)]);
-    }
-    revisions
-}
-
 /// Collects the changes that reads and watch events show. A change that is missing here only leaves
 /// more candidates to try.
-fn seen_changes(history: &History) -> SeenChanges {
+fn seen_changes(history: &History, streams: &[WatchStream]) -> SeenChanges {
     let mut seen = SeenChanges::default();
     for operation in &history.operations {
         let Some(Reply::Etcd(reply)) = operation.reply() else { continue };
@@ -230,7 +216,7 @@ fn seen_changes(history: &History) -> SeenChanges {
             _ => {}
         }
     }
-    for stream in &history.watches {
+    for stream in streams {
         for event in stream.responses.iter().flat_map(|response| &response.events) {
             let value = match event.change {
                 Change::Put(value) => Some(value),

@@ -1,6 +1,5 @@
 //! Merges the linearizations of independent objects into one linearization of all of them.
 //!
-//! A *linearization* is an order of operations that explains their replies and respects real time.
 //! If each object has one, so has the whole history (Herlihy and Wing, theorem 1). To build it,
 //! each operation gets the earliest moment that its object's order allows: the latest invocation
 //! among it and the operations before it. If that order is a, b, c with invocations at 1, 5 and 3,

@@ -40,7 +40,6 @@ mod merge;
 mod parallel;
 mod part;
 mod parts;
-mod past_reads;
 mod plan;
 mod ranking;
 mod replay;
@@ -58,6 +57,7 @@ mod tables;
 mod transitions;
 mod unique;
 mod versions;
+mod waiting;
 
 pub use any_model::search_part;
 pub use part::{Algorithm, check_part};

@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use super::any_model::search_part;
+use super::any_model::{confirm_linearization, search_part};
 use super::blocks::{self, Placement, Unplaced};
 use super::revisions::{self, Binds};
 use super::{append, dependencies, elements, evidence, growing, sets, unique, versions};
@@ -38,6 +38,12 @@ impl fmt::Display for Algorithm {
 /// positions in the history, ascending.
 pub fn check_part(history: &History, part: &[u32], budget: &Budget<'_>) -> (Verdict, Algorithm) {
     let why = match try_shortcut(history, part, budget) {
+        Shortcut::Decided(verdict @ Verdict::Holds(_), name) => {
+            match confirm_linearization(history, part, verdict) {
+                Verdict::Unknown(_) => "the order of the shortcut was not confirmed",
+                confirmed => return (confirmed, Algorithm { name, because: None }),
+            }
+        }
         Shortcut::Decided(verdict, name) => return (verdict, Algorithm { name, because: None }),
         Shortcut::Declined(why) => why,
     };

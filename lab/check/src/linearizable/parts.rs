@@ -110,18 +110,12 @@ fn check_each(
     verdicts
 }
 
-/// A linearization of the whole history, given that all its parts hold. Its order is empty if some
-/// part has no order.
+/// A linearization of the whole history, given that all its parts hold.
 pub(super) fn witness(history: &History, parts: &[PartVerdict]) -> Witness {
     let mut orders: Vec<&[u32]> = Vec::new();
     for part in parts {
         // The caller has seen that every part holds, so none is skipped.
         let Verdict::Holds(witness) = &part.verdict else { continue };
-        // Some algorithms build no order, and an order without their operations would be wrong. A
-        // part in which no operation took effect looks the same, and is treated alike.
-        if witness.order.is_empty() && part.operations > 0 {
-            return Witness::default();
-        }
         orders.push(&witness.order);
     }
     // A single order needs no merge, which saves a sort.

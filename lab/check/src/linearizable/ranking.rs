@@ -1,15 +1,14 @@
 //! Orders the operations on etcd's store by the revisions in their replies, and checks that order
 //! against real time or the sessions: the first step of [`revisions`](super::revisions).
 //!
-//! The store's *revision* grows by one with each change of its keys. Many replies can contain the
-//! same revision, but at most one of those operations created it. That one comes first. The next
-//! step, the *replay*, executes the operations in this order and compares their replies.
-//!
-//! A *session* is the operations of one process. Operations are named by their positions in the
-//! history.
+//! Many replies can contain the same revision, but at most one of those operations created it. That
+//! one comes first. The next step, the *replay*, executes the operations in this order and compares
+//! their replies.
+
+use hashbrown::HashMap;
 
 use crate::etcd::{Reply, ReplyBody, Request, TxnOp, TxnReply};
-use crate::history::{Call, History, Operation, Outcome, Reply as AnyReply, Time};
+use crate::history::{Call, History, NEVER, Outcome, Reply as AnyReply};
 use crate::model::store::{Changes, changes};
 use crate::verdict::{Edge, Evidence, Why};
 
@@ -32,6 +31,9 @@ pub(super) enum Role {
     PossibleCreator,
     /// It found the store at that revision, and left it there.
     Observer,
+    /// Its reply has no revision: it is a refusal, or a read that names its own revision. It is
+    /// ranked at the earliest revision that it can have found, and may wait for a later one.
+    Floating,
 }
 
 /// An answered operation with the revision in its reply.
@@ -45,55 +47,83 @@ pub(super) struct Ranked {
 /// The operations that the replay needs.
 pub(super) struct Ranking {
     /// The answered operations, sorted by revision. Within a revision, an operation that certainly
-    /// created it is first, and the others follow by their [`moment`].
+    /// created it is first, and the others follow in order of invocation.
     pub(super) ranked: Vec<Ranked>,
     /// The operations of unknown outcome that may have changed the store, in order of invocation.
     pub(super) unknown: Vec<u32>,
-    /// The reads of a past revision whose reply lacks the current revision. They have no place in
-    /// the order, but their results can still be checked.
-    pub(super) unranked_past_reads: Vec<u32>,
+    /// See [`Ranking::earliest`].
+    earliest: HashMap<u32, i64, foldhash::fast::FixedState>,
 }
 
 impl Ranking {
     /// Ranks the operations `part`. Returns `None` if one of them is no request to etcd, or if it
     /// needs a revision and has none.
-    pub(super) fn of(history: &History, part: &[u32]) -> Option<Ranking> {
+    pub(super) fn of(history: &History, part: &[u32], binds: Binds) -> Option<Ranking> {
         let mut ranked = Vec::with_capacity(part.len());
         let mut unknown = Vec::new();
-        let mut unranked_past_reads = Vec::new();
+        let mut floating = Vec::new();
+        // The operations whose place the replay chooses.
+        let mut movable = Vec::new();
         for &i in part {
             let operation = &history.operations[i as usize];
             let Call::Etcd(request) = &operation.call else { return None };
+            let names_revision = matches!(&**request, Request::Range(range) if range.revision > 0);
             match &operation.outcome {
-                Outcome::Failed => {}
+                Outcome::Failed => continue,
                 // A read of unknown outcome has no reply to check, and can have created no
                 // revision.
-                Outcome::Unknown if changes(request) == Changes::Never => {}
+                Outcome::Unknown if changes(request) == Changes::Never => continue,
                 Outcome::Unknown => unknown.push(i),
-                // An error about a lease, or about a compacted or future revision, carries no
-                // revision and so has no place in the order. It changed nothing, so the other
-                // replies can be checked without it. A wrong refusal goes unnoticed here.
-                Outcome::Ok(AnyReply::Etcd(reply)) if is_refusal(reply) => {}
                 // Revisions start at 1, so a lower number means that none was recorded.
                 Outcome::Ok(AnyReply::Etcd(reply)) if reply.revision > 0 => {
                     let role = role_of(request, reply);
                     ranked.push(Ranked { revision: reply.revision, role, operation: i });
+                    if !matches!(
+                        **request,
+                        Request::Compact { .. }
+                            | Request::LeaseGrant { .. }
+                            | Request::LeaseRevoke { .. }
+                    ) {
+                        continue;
+                    }
                 }
-                // Such a read names its own revision, so it can be checked without the current one.
-                Outcome::Ok(AnyReply::Etcd(_)) if reads_the_past(request) => {
-                    unranked_past_reads.push(i);
+                Outcome::Ok(AnyReply::Etcd(reply)) if reply.body.is_refusal() || names_revision => {
+                    floating.push(i);
                 }
                 // This reply must be checked, but without a revision it has no place in the order.
                 Outcome::Ok(_) => return None,
             }
+            movable.push(i);
         }
-        // Revisions do not order the operations that merely found the same revision. Their moments
-        // do, in agreement with real time. The position makes the order the same in every run.
-        ranked.sort_unstable_by_key(|&Ranked { revision, role, operation }| {
-            let is_later = role != Role::Creator;
-            (revision, is_later, moment(&history.operations[operation as usize]), operation)
-        });
-        Some(Ranking { ranked, unknown, unranked_past_reads })
+        // Positions are in order of invocation, which agrees with real time and with the sessions.
+        let place =
+            |ranked: &Ranked| (ranked.revision, ranked.role != Role::Creator, ranked.operation);
+        ranked.sort_unstable_by_key(place);
+        let earliest = earliest_revisions(history, &ranked, &movable, binds);
+        if !floating.is_empty() {
+            let rank = |i| Ranked { revision: earliest[&i], role: Role::Floating, operation: i };
+            ranked.extend(floating.into_iter().map(rank));
+            ranked.sort_by_key(place);
+        }
+        Some(Ranking { ranked, unknown, earliest })
+    }
+
+    /// The highest revision in the reply to an operation that must precede the operation `i`, or 0.
+    /// It is known for operations without a revision, and for compactions, grants and revocations.
+    pub(super) fn earliest(&self, i: u32) -> i64 {
+        self.earliest[&i]
+    }
+
+    /// The operations for which [`Ranking::earliest`] is known, ascending.
+    pub(super) fn movable(&self) -> Vec<u32> {
+        let mut movable: Vec<u32> = self.earliest.keys().copied().collect();
+        movable.sort_unstable();
+        movable
+    }
+
+    /// The operations whose replies have a revision.
+    pub(super) fn with_revision(&self) -> impl Iterator<Item = &Ranked> {
+        self.ranked.iter().filter(|ranked| ranked.role != Role::Floating)
     }
 
     /// Finds two operations that the revisions put in one order, and `binds` in the other.
@@ -108,9 +138,9 @@ impl Ranking {
         // An inversion is an operation that completed before an earlier-ranked one was invoked. It
         // is enough to compare it with `last_invoked`: of all earlier-ranked operations, the one
         // that was invoked last. Within a revision only the creator can cause an inversion, because
-        // the other operations are sorted by their moments. An empty ranking has no inversion.
-        let mut last_invoked = self.ranked.first()?.operation;
-        for current in &self.ranked[1..] {
+        // the other operations are sorted by invocation. An empty ranking has no inversion.
+        let mut last_invoked = self.with_revision().next()?.operation;
+        for current in self.with_revision().skip(1) {
             let operation = &history.operations[current.operation as usize];
             let ranked_earlier = &history.operations[last_invoked as usize];
             if operation.precedes(ranked_earlier) {
@@ -130,7 +160,7 @@ impl Ranking {
 
     fn against_sessions(&self, history: &History) -> Option<Evidence> {
         let mut last_by_process: Vec<Option<&Ranked>> = vec![None; history.processes.len()];
-        for current in &self.ranked {
+        for current in self.with_revision() {
             let process = history.operations[current.operation as usize].process;
             let last = &mut last_by_process[process.0 as usize];
             // `previous` is the operation of the same process that is ranked just before this one.
@@ -156,18 +186,44 @@ impl Ranking {
     }
 }
 
-/// The time at which an operation that created no revision is assumed to have taken effect.
-///
-/// Any time between its invocation and its completion agrees with real time. The grant of a lease
-/// takes the latest, so that it follows a concurrent revocation of the same lease ID. In the other
-/// order the lease would be gone, and a later put with that lease would look wrong.
-fn moment(operation: &Operation) -> Time {
-    match &operation.call {
-        Call::Etcd(request) if matches!(**request, Request::LeaseGrant { .. }) => {
-            operation.completed
-        }
-        _ => operation.invoked,
+/// Computes [`Ranking::earliest`] for the `movable` operations, which are ascending.
+fn earliest_revisions(
+    history: &History,
+    ranked: &[Ranked],
+    movable: &[u32],
+    binds: Binds,
+) -> HashMap<u32, i64, foldhash::fast::FixedState> {
+    let at = |i: u32| &history.operations[i as usize];
+    let mut earliest = HashMap::default();
+    if movable.is_empty() {
+        return earliest;
     }
+    if binds == Binds::RealTime {
+        // For each index, the earliest completion from that operation on. This ascends, and the
+        // last one before an invocation is that of the highest operation which precedes it.
+        let mut deadlines = vec![NEVER; ranked.len() + 1];
+        for (index, one) in ranked.iter().enumerate().rev() {
+            deadlines[index] = deadlines[index + 1].min(at(one.operation).completed);
+        }
+        for &i in movable {
+            let preceding = deadlines.partition_point(|&deadline| deadline < at(i).invoked);
+            earliest.insert(i, ranked[..preceding].last().map_or(0, |last| last.revision));
+        }
+        return earliest;
+    }
+    let mut answered: Vec<(u32, i64)> =
+        ranked.iter().map(|one| (one.operation, one.revision)).collect();
+    answered.sort_unstable();
+    let mut answered = answered.into_iter().peekable();
+    let mut highest_by_process = vec![0; history.processes.len()];
+    for &i in movable {
+        while let Some((earlier, revision)) = answered.next_if(|&(earlier, _)| earlier < i) {
+            let highest = &mut highest_by_process[at(earlier).process.0 as usize];
+            *highest = revision.max(*highest);
+        }
+        earliest.insert(i, highest_by_process[at(i).process.0 as usize]);
+    }
+    earliest
 }
 
 /// The evidence that revisions put `first` before `second`, while `why` requires the opposite.
@@ -185,19 +241,11 @@ fn inversion(first: u32, second: u32, why: Why, reason: String) -> Evidence {
     }
 }
 
-fn is_refusal(reply: &Reply) -> bool {
-    matches!(reply.body, ReplyBody::LeaseRefused | ReplyBody::Compacted | ReplyBody::FutureRevision)
-}
-
-/// Whether the request is a read that names a revision, instead of reading the current one.
-pub(super) fn reads_the_past(request: &Request) -> bool {
-    matches!(request, Request::Range(range) if range.revision > 0)
-}
-
 /// Whether an answered request created the revision in its reply. A put always creates a revision.
 /// A delete, or the revocation of a lease, creates one only if it removes a key.
 pub(super) fn role_of(request: &Request, reply: &Reply) -> Role {
     match (request, &reply.body) {
+        (_, body) if body.is_refusal() => Role::Observer,
         (Request::Put(_), _) => Role::Creator,
         (Request::Delete(_), ReplyBody::Deleted(0)) => Role::Observer,
         (Request::Delete(_), ReplyBody::Deleted(1..)) => Role::Creator,

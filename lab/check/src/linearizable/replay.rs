@@ -1,121 +1,121 @@
 //! Replays etcd's store in the order of the revisions, and compares every reply: the main step of
 //! [`revisions`](super::revisions).
 //!
-//! The store's *revision* grows by one with each change of its keys. A *group* is the answered
-//! operations with one revision in their replies. A *gap* is a revision that no answered operation
-//! is known to have created. Before each group, the replay fills the gaps with *candidates*:
-//! operations of unknown outcome, expiries of leases, or members of the group whose replies do not
-//! say whether they changed the store. A wrong candidate may show only many revisions later, when a
-//! reply differs. So each *choice* of a candidate keeps a copy of the store, and the replay
-//! backtracks to the latest choice that has another candidate. The history is violated only if no
-//! choice has one.
-//!
-//! Operations are named by their positions in the history.
+//! A *group* is the answered operations with one revision in their replies. A *gap* is a revision
+//! that no answered operation is known to have created. Before each group, the replay fills the
+//! gaps with *candidates*: operations of unknown outcome, expiries of leases, or members of the
+//! group whose replies do not say whether they changed the store. A wrong candidate may show only
+//! many revisions later, when a reply differs. So each *choice* of a candidate keeps a copy of the
+//! store, and the replay backtracks to the latest choice that has another candidate. The history is
+//! violated only if no choice has one.
+
+use hashbrown::HashSet;
 
 use super::gaps::{Candidate, Clues};
-use super::past_reads::{ChangeLog, PastRead};
-use super::ranking::{Binds, Ranked, Ranking, Role, reads_the_past};
+use super::ranking::{Binds, Ranked, Ranking, Role};
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
-use crate::etcd::Request;
-use crate::history::{Call, History, NEVER, Reply, Time};
+use crate::etcd::{self, ReplyBody, Request};
+use crate::history::{Call, History, Reply};
 use crate::model::store::{Mismatch, Names, Origin, Slot, Store};
 use crate::verdict::{Evidence, Exhausted, Limit, Verdict, Witness};
 
-/// The answered operations whose replies contain one revision.
-#[derive(Clone, Copy)]
-struct Group<'a> {
-    revision: i64,
-    /// Never empty. An operation that certainly created the revision is first.
-    members: &'a [Ranked],
-    /// The earliest completion in this group and all later ones. An operation that fills a gap
-    /// before the group must have been invoked by then.
-    deadline: Time,
+/// What a replay requires of the watch streams.
+pub(crate) struct Watching<'a> {
+    /// The revision that the store must reach, because a stream has seen it.
+    pub(crate) last_revision: i64,
+    /// How a stream differs from the revision that the store has just created.
+    pub(crate) mismatch: &'a dyn Fn(&Names, &Store) -> Option<String>,
 }
+
+/// The answered operations that are ranked at one revision. It is never empty, and an operation
+/// that certainly created the revision is first.
+type Group<'a> = &'a [Ranked];
 
 /// A gap that is being filled, with everything that is needed to try another candidate.
 struct Choice {
     /// The index of the group after the gap.
     group: usize,
-    /// The store before the gap.
+    /// The store, the waiting operations and the length of the order before the gap.
     store: Store,
-    /// The lengths of the replay's lists before the gap. Truncating the lists undoes a candidate.
-    change_log_len: usize,
+    waiting: Vec<u32>,
     order_len: usize,
-    used_len: usize,
     /// The remaining candidates. The most promising is last, and is tried next.
     untried: Vec<Candidate>,
 }
 
 /// A replay in progress.
 pub(super) struct Replay<'a> {
-    history: &'a History,
+    pub(super) history: &'a History,
+    pub(super) ranking: &'a Ranking,
     /// The order of the keys' names, which the store needs for ranges.
-    names: Names,
+    pub(super) names: Names,
     /// Whether the order must also respect real time, or only each process's own order.
-    binds: Binds,
-    /// The state of the store when the history began.
-    origin: Origin,
-    groups: Vec<Group<'a>>,
-    /// The reads of a past revision whose replies lack the current revision. They belong to no
-    /// group, and are checked at the end.
-    unranked_past_reads: &'a [u32],
+    pub(super) binds: Binds,
     /// Finds the candidates for a gap.
-    clues: Clues<'a>,
-    /// Whether any read names a revision. If none does, the change log stays empty.
-    has_past_reads: bool,
-    /// What the keys held at earlier revisions.
-    change_log: ChangeLog,
-    /// The operations that have been replayed, in order.
+    pub(super) clues: &'a Clues<'a>,
+    watching: Option<&'a Watching<'a>>,
+    groups: Vec<Group<'a>>,
+    /// The group that is being replayed.
+    pub(super) members: Group<'a>,
+    /// The operations that have been replayed, in order, and whether each position is among them.
     order: Vec<u32>,
-    /// The operations of unknown outcome that have been executed. Each can take effect only once,
-    /// so these are no candidates for later gaps.
-    used: Vec<u32>,
+    pub(super) is_placed: Vec<bool>,
+    /// The operations that `waiting.rs` has yet to place, in the order in which it got them.
+    pub(super) waiting: Vec<u32>,
+    /// The operations that once fitted, but had to wait for an earlier one.
+    pub(super) was_held_back: HashSet<u32, foldhash::fast::FixedState>,
     /// The choices that led here, the latest last.
     choices: Vec<Choice>,
-    /// Whether the branch of a transaction was ever guessed. That happens if no reply shows the
-    /// branch, and the comparison depends on unknown contents. The other branch is not tried.
-    has_guessed: bool,
+    /// Whether an alternative was ever left untried, such as the other branch of a transaction whose
+    /// comparison depends on unknown contents.
+    pub(super) has_guessed: bool,
+    /// The last failure of a candidate that did create its revision.
+    rejection: Option<Evidence>,
     /// The operations and candidates that were tried. The budget limits this count.
-    steps: u64,
+    pub(super) steps: u64,
 }
 
 impl<'a> Replay<'a> {
     pub(super) fn new(
         history: &'a History,
         ranking: &'a Ranking,
+        clues: &'a Clues<'a>,
         binds: Binds,
-        origin: Origin,
+        watching: Option<&'a Watching<'a>>,
     ) -> Self {
-        let is_past_read = |ranked: &Ranked| {
-            let call = &history.operations[ranked.operation as usize].call;
-            matches!(call, Call::Etcd(request) if reads_the_past(request))
-        };
-        let has_past_reads =
-            !ranking.unranked_past_reads.is_empty() || ranking.ranked.iter().any(is_past_read);
         Replay {
             history,
+            ranking,
             names: Names::new(history),
             binds,
-            origin,
-            groups: groups(history, &ranking.ranked),
-            unranked_past_reads: &ranking.unranked_past_reads,
-            clues: Clues::new(history, ranking, binds),
-            has_past_reads,
-            change_log: ChangeLog::default(),
+            clues,
+            watching,
+            groups: ranking.ranked.chunk_by(|one, next| one.revision == next.revision).collect(),
+            members: &[],
             order: Vec::new(),
-            used: Vec::new(),
+            is_placed: vec![false; history.operations.len()],
+            waiting: Vec::new(),
+            was_held_back: HashSet::default(),
             choices: Vec::new(),
             has_guessed: false,
+            rejection: None,
             steps: 0,
         }
     }
 
-    pub(super) fn run(mut self, budget: &Budget<'_>) -> Verdict {
-        let mut store = Store::new(&self.names, self.origin);
+    /// Replays the history from `origin`, the state of the store when the history began.
+    pub(super) fn run(mut self, origin: Origin, budget: &Budget<'_>) -> Verdict {
+        let mut store = Store::for_history(&self.names, origin);
+        // A new store has no change at its first revision, so no event of it is right.
+        if origin == Origin::Fresh
+            && let Err(failure) = self.compare_streams(&store)
+        {
+            return Verdict::Violated(failure);
+        }
         let mut group = 0;
-        // If one attempt fails at a group that another attempt gets past, that failure came only
-        // from a wrong choice. So the failure to report is the one at the latest group. It is kept
-        // with the index of that group.
+        // If one attempt fails at a point that another attempt gets past, that failure came only
+        // from a wrong choice. So the failure to report is the one at the latest group, which is
+        // kept with its index.
         let mut furthest_failure: Option<(usize, Evidence)> = None;
         let mut next_check = STEPS_BETWEEN_LOOKS;
         loop {
@@ -130,9 +130,9 @@ impl<'a> Replay<'a> {
                 budget.watcher.progress("revisions", group as u64, self.groups.len() as u64);
             }
             let has_replayed_all = group == self.groups.len();
+            self.members = if has_replayed_all { &[] } else { self.groups[group] };
             let result = if has_replayed_all {
-                // A wrong choice can make these reads fail too, so they take part in backtracking.
-                self.check_unranked_past_reads(store.revision)
+                self.finish(&mut store)
             } else {
                 self.replay_group(&mut store, group)
             };
@@ -161,7 +161,7 @@ impl<'a> Replay<'a> {
         // A wrong guess may have caused the failure. That is ruled out only if the evidence is
         // `sufficient`: its operations are a violation even without the rest of the history.
         if self.has_guessed && !failure.sufficient {
-            let progress = "the history does not show which branch a transaction took".to_string();
+            let progress = "the history does not show which branch a transaction took, or in which order leases and compactions took effect".to_string();
             return Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress });
         }
         Verdict::Violated(failure)
@@ -169,40 +169,74 @@ impl<'a> Replay<'a> {
 
     /// Fills the gaps before the group at `index`, and replays the group.
     fn replay_group(&mut self, store: &mut Store, index: usize) -> Result<(), Evidence> {
-        let group = self.groups[index];
-        let first = group.members[0];
+        let members = self.members;
+        let first = members[0];
         // Unless a member certainly created the group's revision, that revision is a gap too.
-        let last_gap =
-            if first.role == Role::Creator { group.revision - 1 } else { group.revision };
+        let last_gap = first.revision - i64::from(first.role == Role::Creator);
         while store.revision < last_gap {
             self.fill_gap(store, index)?;
         }
-        // The creator may put a key with a lease that has ended, and that a grant of unknown
-        // outcome has created again. That grant must be executed first, or the put would fail.
-        if first.role == Role::Creator {
-            self.grant_again(store, first.operation, group.deadline);
-        }
-        // A member that has filled a gap must not be replayed again. The only gap that a member can
-        // fill is the group's own revision, which is filled last. So such a member ends the order.
-        let replayed = self.order.last().copied();
-        for member in group.members {
-            if Some(member.operation) == replayed {
+        for &Ranked { operation, role, revision } in members {
+            // A member may have filled the last gap, and a compaction may have explained a refusal.
+            if self.is_placed[operation as usize] {
                 continue;
             }
-            // Creators are ranked first, so a creator in any other place is a second one.
-            if member.role == Role::Creator && member.operation != first.operation {
-                return Err(two_creators(first.operation, member.operation, group.revision));
+            match role {
+                // Creators are ranked first, so a creator in any other place is a second one.
+                Role::Creator if operation != first.operation => {
+                    return Err(two_creators(first.operation, operation, revision));
+                }
+                Role::Creator => self.create_revision(store, operation)?,
+                _ if self.may_wait(operation, role) => self.offer(store, operation)?,
+                _ => {
+                    self.force_before(store, operation)?;
+                    self.replay_answered(store, operation)?;
+                }
             }
-            self.replay_answered(store, member.operation)?;
+        }
+        // Only an operation without a revision may wait for the next one.
+        self.force(store, &|replay, i| replay.reply(i).is_some_and(|reply| reply.revision > 0))
+    }
+
+    /// Creates the revisions after the last reply that a watch or a waiting operation needs.
+    fn finish(&mut self, store: &mut Store) -> Result<(), Evidence> {
+        let end = self.groups.len();
+        while store.revision < self.watching.map_or(0, |watching| watching.last_revision) {
+            self.fill_gap(store, end)?;
+        }
+        while let Some(&first) = self.waiting.first() {
+            let before = (store.clone(), self.waiting.clone(), self.order.len());
+            let Err(failure) = self.force(store, &|_, _| true) else { break };
+            self.restore(store, &before.0, &before.1, before.2);
+            let has_last_cause = match (self.request(first), self.refusal(first)) {
+                (Request::Txn(txn), _) if !txn.compares.is_empty() => false,
+                (_, Some(ReplyBody::Compacted)) => {
+                    before.1.len() == 1 && self.clues.compactions_after(store.revision).is_empty()
+                }
+                (_, refusal) => refusal == Some(&ReplyBody::FutureRevision),
+            };
+            if has_last_cause || self.fill_gap(store, end).is_err() {
+                return Err(failure);
+            }
         }
         Ok(())
     }
 
-    /// The candidates for the store's next revision, which is a gap before `group`. The most
-    /// promising is first.
-    fn candidates(&mut self, store: &Store, group: Group<'_>) -> Vec<Candidate> {
-        let mut others = self.clues.candidates(&self.names, store, group.deadline, &self.used);
-        let is_groups_revision = store.revision + 1 == group.revision;
+    /// Undoes the replay up to an earlier state.
+    fn restore(&mut self, store: &mut Store, earlier: &Store, waiting: &[u32], order_len: usize) {
+        store.clone_from(earlier);
+        waiting.clone_into(&mut self.waiting);
+        for i in self.order.drain(order_len..) {
+            self.is_placed[i as usize] = false;
+        }
+    }
+
+    /// The candidates for the store's next revision, which is a gap. The most promising is first.
+    fn candidates(&mut self, store: &Store) -> Vec<Candidate> {
+        let group = self.members;
+        let mut others = self.clues.candidates(&self.names, store, &self.is_placed);
+        let is_groups_revision =
+            group.first().is_some_and(|first| first.revision == store.revision + 1);
         if !is_groups_revision {
             return others;
         }
@@ -212,7 +246,7 @@ impl<'a> Replay<'a> {
         // revision, only the other candidates remain.
         let mut members = self.possible_creators(group).into_iter();
         let Some((creator, created)) =
-            members.find_map(|i| Some((i, self.after(store, Candidate::Answered(i), group)?)))
+            members.find_map(|i| Some((i, self.after(store, Candidate::Answered(i))?)))
         else {
             return others;
         };
@@ -221,7 +255,7 @@ impl<'a> Replay<'a> {
         // that lease would remove the same keys. After the expiry of another lease, the revocation
         // would still find its keys, and create one revision more than its reply says. `others` has
         // the expiry of a lease only if that lease has keys.
-        if let Some(Request::LeaseRevoke { id }) = self.request(creator)
+        if let Request::LeaseRevoke { id } = self.request(creator)
             && others.contains(&Candidate::Expiry(*id))
         {
             others.retain(|other| !matches!(other, Candidate::Expiry(_)));
@@ -230,7 +264,7 @@ impl<'a> Replay<'a> {
         // another result than `creator`.
         let mut candidates = vec![Candidate::Answered(creator)];
         for other in members.map(Candidate::Answered).chain(others) {
-            if self.is_alternative(store, other, creator, &created, group) {
+            if self.is_alternative(store, other, creator, &created) {
                 candidates.push(other);
             }
         }
@@ -240,7 +274,7 @@ impl<'a> Replay<'a> {
     /// The members that may have created the group's revision without saying so.
     fn possible_creators(&self, group: Group<'_>) -> Vec<u32> {
         let mut creators = Vec::new();
-        for member in group.members {
+        for member in group {
             // All other members saw the revision, so its creator must come before them.
             if member.role == Role::PossibleCreator && self.may_be_first(member.operation, group) {
                 creators.push(member.operation);
@@ -251,15 +285,17 @@ impl<'a> Replay<'a> {
 
     /// Whether no member of its group has to come before the operation `i`.
     fn may_be_first(&self, i: u32, group: Group<'_>) -> bool {
-        let operation = &self.history.operations[i as usize];
-        !group.members.iter().any(|member| {
-            let other = &self.history.operations[member.operation as usize];
-            match self.binds {
-                Binds::RealTime => other.precedes(operation),
-                // The history is sorted by invocation, so positions give each process's order.
-                Binds::Session => other.process == operation.process && member.operation < i,
-            }
-        })
+        !group.iter().any(|member| self.must_precede(member.operation, i))
+    }
+
+    /// Whether the answered operation `earlier` must come before the operation `later`.
+    pub(super) fn must_precede(&self, earlier: u32, later: u32) -> bool {
+        let [one, other] = [earlier, later].map(|i| &self.history.operations[i as usize]);
+        match self.binds {
+            Binds::RealTime => one.precedes(other),
+            // The history is sorted by invocation, so positions give each process's order.
+            Binds::Session => one.process == other.process && earlier < later,
+        }
     }
 
     /// Whether `other` is worth trying for a gap that the member `creator` can fill. `created` is
@@ -276,9 +312,8 @@ impl<'a> Replay<'a> {
         other: Candidate,
         creator: u32,
         created: &Store,
-        group: Group<'_>,
     ) -> bool {
-        let Some(mut other_first) = self.after(store, other, group) else { return false };
+        let Some(mut other_first) = self.after(store, other) else { return false };
         if self.apply(&mut other_first, creator).is_err() {
             return false;
         }
@@ -293,14 +328,14 @@ impl<'a> Replay<'a> {
         !other_first.slots(&self.names).eq(creator_first.slots(&self.names))
     }
 
-    /// A copy of the store after a candidate for a gap before `group`, and after the lease grants
+    /// A copy of the store after a candidate for a gap, and after the lease grants
     /// that the candidate needs; `None` unless the candidate creates a revision.
-    fn after(&mut self, store: &Store, candidate: Candidate, group: Group<'_>) -> Option<Store> {
+    fn after(&mut self, store: &Store, candidate: Candidate) -> Option<Store> {
         self.steps += 1;
         let mut after = store.clone();
         match candidate {
             Candidate::Operation(i) | Candidate::Answered(i) => {
-                for grant in self.clues.needed_grants(store, i, group.deadline, &self.used) {
+                for grant in self.clues.needed_grants(store, i, &self.is_placed) {
                     self.apply(&mut after, grant).ok()?;
                 }
                 self.apply(&mut after, i).ok()?;
@@ -310,68 +345,92 @@ impl<'a> Replay<'a> {
         (after.revision > store.revision).then_some(after)
     }
 
-    fn request(&self, i: u32) -> Option<&'a Request> {
+    pub(super) fn request(&self, i: u32) -> &'a Request {
         match &self.history.operations[i as usize].call {
-            Call::Etcd(request) => Some(request),
+            Call::Etcd(request) => request,
+            _ => unreachable!("the ranking declines a history with other calls"),
+        }
+    }
+
+    pub(super) fn reply(&self, i: u32) -> Option<&'a etcd::Reply> {
+        match self.history.operations[i as usize].reply() {
+            Some(Reply::Etcd(reply)) => Some(reply),
             _ => None,
         }
+    }
+
+    pub(super) fn refusal(&self, i: u32) -> Option<&'a ReplyBody> {
+        self.reply(i).map(|reply| &reply.body).filter(|body| body.is_refusal())
     }
 
     /// Executes an operation, and compares its reply if it has one. After a mismatch the store is
     /// of no further use.
-    fn apply(&mut self, store: &mut Store, operation: u32) -> Result<(), Mismatch> {
-        let operation = &self.history.operations[operation as usize];
-        // `Ranking::of` has declined any history with other calls.
-        let Call::Etcd(request) = &operation.call else { return Ok(()) };
-        let reply = match operation.reply() {
-            Some(Reply::Etcd(reply)) => Some(&**reply),
-            _ => None,
-        };
+    fn apply(&mut self, store: &mut Store, i: u32) -> Result<(), Mismatch> {
+        let (request, reply) = (self.request(i), self.reply(i));
         self.has_guessed |= store.must_guess(&self.names, request, reply);
+        // With several grants of an ID, `waiting.rs` may give a request to the wrong lease.
+        if let Request::LeaseGrant { id, .. } = request {
+            let mut grants = self.clues.grants_of(*id).iter();
+            self.has_guessed |= grants.any(|&other| other != i) && !self.waiting.is_empty();
+        }
         store.apply(&self.names, request, reply)
     }
 
-    /// Executes an answered operation, checks its reply, and appends it to the order.
-    fn replay_answered(&mut self, store: &mut Store, i: u32) -> Result<(), Evidence> {
+    /// Executes an operation, checks its reply if it has one, and appends it to the order.
+    pub(super) fn replay_answered(&mut self, store: &mut Store, i: u32) -> Result<(), Evidence> {
         self.steps += 1;
-        let revision_before = store.revision;
+        self.waiting.retain(|&other| other != i);
         self.apply(store, i).map_err(|mismatch| self.wrong_reply(i, mismatch))?;
-        if self.has_past_reads {
-            let operation = &self.history.operations[i as usize];
-            // `apply` has checked a read of the current revision. The store keeps no earlier
-            // contents, so a read of an earlier revision is compared with the change log.
-            if let Some(read) = PastRead::of(operation)
-                && read.range.revision < store.revision
-            {
-                self.change_log.check(&read).map_err(|mismatch| self.wrong_reply(i, mismatch))?;
-            }
-            if store.revision > revision_before {
-                self.change_log.record(&self.names, store, operation);
-            }
-        }
-        self.order.push(i);
+        self.append(i);
         Ok(())
+    }
+
+    pub(super) fn append(&mut self, i: u32) {
+        self.order.push(i);
+        self.is_placed[i as usize] = true;
+    }
+
+    /// Executes an operation that is to create the next revision, after all that must precede it.
+    fn create_revision(&mut self, store: &mut Store, i: u32) -> Result<(), Evidence> {
+        self.force_before(store, i)?;
+        // The operation may put a key with a lease that has ended, and that a grant of unknown
+        // outcome has created again.
+        for grant in self.clues.needed_grants(store, i, &self.is_placed) {
+            self.force_before(store, grant)?;
+            self.replay_answered(store, grant)?;
+            self.place_fitting(store)?;
+        }
+        let revision = store.revision;
+        self.replay_answered(store, i)?;
+        if store.revision == revision { Ok(()) } else { self.after_revision(store) }
+    }
+
+    fn after_revision(&mut self, store: &mut Store) -> Result<(), Evidence> {
+        self.compare_streams(store)?;
+        self.place_fitting(store)
+    }
+
+    fn compare_streams(&self, store: &Store) -> Result<(), Evidence> {
+        match self.watching.and_then(|watching| (watching.mismatch)(&self.names, store)) {
+            Some(reason) => Err(Evidence { reason, ..Evidence::default() }),
+            None => Ok(()),
+        }
     }
 
     /// Creates the store's next revision, which is a gap before the group at index `group`.
     fn fill_gap(&mut self, store: &mut Store, group: usize) -> Result<(), Evidence> {
         let revision = store.revision + 1;
-        let mut untried = self.candidates(store, self.groups[group]);
+        let mut untried = self.candidates(store);
+        self.rejection = None;
         let is_filled = if let [only] = untried[..] {
             // A single candidate is no choice, so the store need not be copied. If the candidate
             // fails, backtracking restores the store from an earlier choice.
-            self.try_candidate(store, only, group)
+            self.try_candidate(store, only)
         } else {
             // A choice takes its candidates from the end of the list.
             untried.reverse();
-            self.choices.push(Choice {
-                group,
-                store: store.clone(),
-                change_log_len: self.change_log.len(),
-                order_len: self.order.len(),
-                used_len: self.used.len(),
-                untried,
-            });
+            let (waiting, order_len) = (self.waiting.clone(), self.order.len());
+            self.choices.push(Choice { group, store: store.clone(), waiting, order_len, untried });
             self.try_next_candidate(store)
         };
         if is_filled {
@@ -382,74 +441,40 @@ impl<'a> Replay<'a> {
              outcome can have made it"
         );
         // The revision in this member's reply shows that the gap exists.
-        let operations = vec![self.groups[group].members[0].operation];
-        Err(Evidence { operations, reason, ..Evidence::default() })
+        let operations = Vec::from_iter(self.members.first().map(|member| member.operation));
+        Err(self.rejection.take().unwrap_or(Evidence { operations, reason, ..Evidence::default() }))
     }
 
-    /// Executes the lease grants of unknown outcome without which the operation `i` would be
-    /// refused, because it puts a key with a lease that has ended. Grants create no revision, so
-    /// they never fill a gap themselves.
-    fn grant_again(&mut self, store: &mut Store, i: u32, deadline: Time) {
-        for grant in self.clues.needed_grants(store, i, deadline, &self.used) {
-            self.apply(store, grant).expect("a grant without a reply contradicts nothing");
-            self.used.push(grant);
-            self.order.push(grant);
-        }
-    }
-
-    /// Executes a candidate for a gap before the group at index `group`, and returns whether that
-    /// has created a revision. If not, the store is of no further use.
-    fn try_candidate(&mut self, store: &mut Store, candidate: Candidate, group: usize) -> bool {
-        match candidate {
-            Candidate::Operation(i) => {
-                self.grant_again(store, i, self.groups[group].deadline);
-                self.try_unknown(store, i)
-            }
-            // The model compares the revision in the reply, so success means that it was created.
-            Candidate::Answered(i) => {
-                self.grant_again(store, i, self.groups[group].deadline);
-                self.replay_answered(store, i).is_ok()
-            }
-            // Only leases that have keys are candidates, so an expiry always creates a revision.
+    /// Executes a candidate for a gap, and returns whether that has created a revision. If not, the
+    /// store is of no further use.
+    fn try_candidate(&mut self, store: &mut Store, candidate: Candidate) -> bool {
+        let revision = store.revision;
+        let result = match candidate {
+            Candidate::Operation(i) | Candidate::Answered(i) => self.create_revision(store, i),
             Candidate::Expiry(lease) => {
                 store.revoke(lease);
-                if self.has_past_reads {
-                    self.change_log.record_all(&self.names, store);
-                }
-                true
+                self.after_revision(store)
             }
+        };
+        let has_created = store.revision > revision;
+        match result {
+            Ok(()) => return has_created,
+            Err(failure) if has_created => self.rejection = Some(failure),
+            Err(_) => {}
         }
-    }
-
-    /// Executes an operation of unknown outcome. If that creates a revision, it appends the
-    /// operation to the order and returns true.
-    fn try_unknown(&mut self, store: &mut Store, i: u32) -> bool {
-        let revision_before = store.revision;
-        let has_created_revision = self.apply(store, i).is_ok() && store.revision > revision_before;
-        if !has_created_revision {
-            return false;
-        }
-        self.used.push(i);
-        self.order.push(i);
-        if self.has_past_reads {
-            self.change_log.record(&self.names, store, &self.history.operations[i as usize]);
-        }
-        true
+        false
     }
 
     /// Fills the gap of the latest choice with its next candidate that creates a revision. Returns
-    /// false if there is none.
+    /// false, and drops the choice, if there is none.
     fn try_next_candidate(&mut self, store: &mut Store) -> bool {
-        while let Some(choice) = self.choices.last_mut()
-            && let Some(candidate) = choice.untried.pop()
-        {
+        let Some(mut choice) = self.choices.pop() else { return false };
+        self.members = self.groups.get(choice.group).copied().unwrap_or_default();
+        while let Some(candidate) = choice.untried.pop() {
             self.steps += 1;
-            store.clone_from(&choice.store);
-            self.order.truncate(choice.order_len);
-            self.change_log.truncate(choice.change_log_len);
-            self.used.truncate(choice.used_len);
-            let group = choice.group;
-            if self.try_candidate(store, candidate, group) {
+            self.restore(store, &choice.store, &choice.waiting, choice.order_len);
+            if self.try_candidate(store, candidate) {
+                self.choices.push(choice);
                 return true;
             }
         }
@@ -464,22 +489,8 @@ impl<'a> Replay<'a> {
             if self.try_next_candidate(store) {
                 return Some(group);
             }
-            self.choices.pop();
         }
         None
-    }
-
-    /// Checks the reads of the past that have no place in the order, now that the log is complete.
-    fn check_unranked_past_reads(&self, last_revision: i64) -> Result<(), Evidence> {
-        for &i in self.unranked_past_reads {
-            // After the last revision that a reply shows, the store may have changed unnoticed.
-            if let Some(read) = PastRead::of(&self.history.operations[i as usize])
-                && read.range.revision <= last_revision
-            {
-                self.change_log.check(&read).map_err(|mismatch| self.wrong_reply(i, mismatch))?;
-            }
-        }
-        Ok(())
     }
 
     /// The evidence that the reply of the operation `i` differs from the store's.
@@ -496,21 +507,6 @@ impl<'a> Replay<'a> {
         );
         Evidence { operations, reason, ..Evidence::default() }
     }
-}
-
-/// Divides the ranked operations into groups, in order of revision.
-fn groups<'a>(history: &History, ranked: &'a [Ranked]) -> Vec<Group<'a>> {
-    let mut groups = Vec::new();
-    let mut deadline = NEVER;
-    // A deadline depends on the later groups, so go backwards.
-    for members in ranked.chunk_by(|one, next| one.revision == next.revision).rev() {
-        for member in members {
-            deadline = deadline.min(history.operations[member.operation as usize].completed);
-        }
-        groups.push(Group { revision: members[0].revision, members, deadline });
-    }
-    groups.reverse();
-    groups
 }
 
 /// The evidence that two operations both changed the store, but report the same revision.

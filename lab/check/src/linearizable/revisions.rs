@@ -16,16 +16,23 @@
 //!
 //! The algorithm is our own. Without gaps it takes near n log n; the backtracking is exponential at
 //! worst, and stops at the budget. `ranking.rs` orders the operations, `replay.rs` replays them,
-//! `gaps.rs` narrows down the candidates, and `past_reads.rs` keeps the earlier contents.
+//! `gaps.rs` narrows down the candidates, and `waiting.rs` places refusals and compactions.
 
+use super::gaps::Clues;
 pub use super::ranking::Binds;
 use super::ranking::{Ranked, Ranking, Role, role_of};
 use super::replay::Replay;
+pub(crate) use super::replay::Watching;
 use crate::budget::Budget;
-use crate::etcd::Request;
-use crate::history::{Call, History, Outcome, Reply};
+use crate::etcd::{Request, WatchStream};
+use crate::history::{Call, Clock, History, Outcome, Reply};
 use crate::model::store::{Changes, Origin, changes};
-use crate::verdict::Verdict;
+use crate::verdict::{Exhausted, Limit, Verdict};
+
+/// The steps for each operation, and in addition to those, of a replay that only looks for another
+/// explanation. Backtracking that takes longer rarely ends at all.
+const STEPS_PER_OPERATION: u64 = 50;
+const EXTRA_STEPS: u64 = 500_000;
 
 /// Checks the operations at the positions `part` against the order of their revisions, and against
 /// the order that `binds` names: real time for linearizability, or each process's own order for
@@ -37,26 +44,74 @@ pub fn check(
     binds: Binds,
     budget: &Budget<'_>,
 ) -> Option<Verdict> {
-    let ranking = Ranking::of(history, part)?;
+    let ranking = Ranking::of(history, part, binds)?;
     // An inversion is two operations that the revisions put in one order, and `binds` in the other.
     // It does not depend on how the gaps are filled, so no backtracking could repair it.
     if let Some(evidence) = ranking.find_inversion(history, binds) {
         return Some(Verdict::Violated(evidence));
     }
-    // The *origin* is the state of the store when the history began. It must be inferred from the
-    // replies, and they may allow two.
-    let replay = |origin| Replay::new(history, &ranking, binds, origin).run(budget);
-    let origin = origin(history);
-    let verdict = replay(origin);
-    if matches!(verdict, Verdict::Holds(_)) {
+    let verdict = replay(history, &ranking, binds, &history.watches, None, budget);
+    if verdict.decided() != Some(false) || history.watches.is_empty() {
         return Some(verdict);
     }
-    let Some(earlier) = earlier_origin(history, &ranking, origin) else { return Some(verdict) };
-    match replay(earlier) {
+    // The events have narrowed down the candidates for the gaps. If the replies fit without them,
+    // the fault is a watch's.
+    match replay(history, &ranking, binds, &[], None, &limited(history, budget)) {
+        holds @ Verdict::Holds(_) => Some(holds),
+        _ => Some(verdict),
+    }
+}
+
+/// Whether some log of the store explains all replies, and satisfies `watching`. The events of
+/// `trusted` narrow down the candidates for the gaps.
+pub(crate) fn check_watches(
+    history: &History,
+    trusted: &[WatchStream],
+    watching: &Watching<'_>,
+    budget: &Budget<'_>,
+) -> Verdict {
+    let all: Vec<u32> = (0..history.operations.len() as u32).collect();
+    // A stale read does not change the log, so the order of each process is enough for it.
+    for binds in [Binds::RealTime, Binds::Session] {
+        let is_defined = binds == Binds::Session || history.clock == Clock::Shared;
+        if let Some(ranking) = Ranking::of(history, &all, binds).filter(|_| is_defined)
+            && ranking.find_inversion(history, binds).is_none()
+        {
+            let budget = limited(history, budget);
+            return replay(history, &ranking, binds, trusted, Some(watching), &budget);
+        }
+    }
+    let progress = "the revisions in the replies do not give the store's log".to_string();
+    Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress })
+}
+
+fn limited<'a>(history: &History, budget: &Budget<'a>) -> Budget<'a> {
+    let steps = EXTRA_STEPS + STEPS_PER_OPERATION * history.operations.len() as u64;
+    Budget { steps_max: budget.steps_max.min(steps), ..*budget }
+}
+
+fn replay(
+    history: &History,
+    ranking: &Ranking,
+    binds: Binds,
+    trusted: &[WatchStream],
+    watching: Option<&Watching<'_>>,
+    budget: &Budget<'_>,
+) -> Verdict {
+    let clues = Clues::new(history, ranking, trusted);
+    // The *origin* is the state of the store when the history began. It must be inferred from the
+    // replies, and they may allow two.
+    let from = |origin| Replay::new(history, ranking, &clues, binds, watching).run(origin, budget);
+    let origin = origin(history);
+    let verdict = from(origin);
+    if matches!(verdict, Verdict::Holds(_)) {
+        return verdict;
+    }
+    match earlier_origin(history, ranking, origin).map(from) {
         // The history is violated only if it is violated from both origins. So the first verdict
         // stands, whether it is a violation or undecided.
-        Verdict::Violated(_) => Some(verdict),
-        holds_or_undecided => Some(holds_or_undecided),
+        None | Some(Verdict::Violated(_)) => verdict,
+        Some(holds_or_undecided) => holds_or_undecided,
     }
 }
 
@@ -79,7 +134,7 @@ fn earlier_origin(history: &History, ranking: &Ranking, origin: Origin) -> Optio
         ranked.role == Role::PossibleCreator
             && matches!(call, Call::Etcd(request) if matches!(**request, Request::Txn(_)))
     };
-    let mut at_first = ranking.ranked.iter().take_while(|ranked| ranked.revision == first);
+    let mut at_first = ranking.with_revision().take_while(|ranked| ranked.revision == first);
     if !at_first.any(is_open_transaction) {
         return None;
     }
@@ -105,7 +160,7 @@ pub fn origin(history: &History) -> Origin {
                 // the reply leaves that open, the operation is assumed to have changed nothing.
                 let found = match role_of(request, reply) {
                     Role::Creator => reply.revision - 1,
-                    Role::PossibleCreator | Role::Observer => reply.revision,
+                    Role::PossibleCreator | Role::Observer | Role::Floating => reply.revision,
                 };
                 lowest = lowest.min(found);
             }

@@ -17,7 +17,7 @@
 //! `containers`. It takes O(n log n) plus the size of the replies.
 //!
 //! `set_lifetimes` pairs adds with removes, `set_reads` orders the reads, and `set_linearization`
-//! builds the final order. Operations are named by their positions in the history.
+//! builds the final order.
 
 use super::set_lifetimes::{Elements, Lifetime, ShownBy, members};
 use super::set_linearization::linearize;

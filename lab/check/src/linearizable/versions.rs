@@ -90,6 +90,10 @@ struct Register<'a> {
 /// in the order of invocation. The error is a contradiction among the replies, or `Declined` if
 /// this algorithm cannot decide.
 pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplaced> {
+    // This comes first, because two writes of one version are no contradiction after a deletion.
+    if part.iter().any(|&i| history.operations[i as usize].call == Call::Delete) {
+        return Err(Unplaced::Declined("a deletion starts the versions again"));
+    }
     // As in the model `Versioned`, the register starts at version 0 and without a value.
     let initial = Version { value: Some(Value::NIL), ..Version::UNKNOWN };
     let mut register = Register {
@@ -106,7 +110,7 @@ pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplac
             (Call::Write(_) | Call::Cas { .. }, Outcome::Unknown) => {
                 register.unknown_writes.push(i)
             }
-            // This declines whatever reports no version, such as a deletion or a failed comparison.
+            // This declines whatever reports no version, such as a failed comparison.
             _ => register.add_answered(i)?,
         }
     }

@@ -8,6 +8,7 @@
 //! possible only if a dequeue of unknown outcome took the 1.
 
 use super::Model;
+use super::stack::sorted;
 use crate::history::{Call, Reply, Value};
 
 /// An unordered queue, initially empty.
@@ -33,22 +34,20 @@ impl Model for Bag {
                 let at = inside.partition_point(|other| other < value);
                 Some(([&inside[..at], &[*value], &inside[at..]].concat().into(), *unknown_dequeues))
             }
-            // The queue was empty, so each element must have gone to a dequeue of unknown outcome.
-            // Those dequeues are now used up. If there were too few, the reply is impossible.
-            (Call::Dequeue, Some(Reply::Value(Value::NIL))) => {
-                let unused = unknown_dequeues.checked_sub(inside.len() as u32)?;
-                Some((Box::default(), unused))
+            (Call::Dequeue | Call::Read, Some(Reply::Value(Value::NIL))) => exactly(state, &[]),
+            (Call::Read, Some(Reply::Values(all))) => exactly(state, all),
+            (Call::Dequeue, Some(Reply::Values(all))) => {
+                exactly(state, all).map(|(_, unused)| (Box::default(), unused))
             }
+            (Call::Read, Some(Reply::Value(seen))) if inside.binary_search(seen).is_err() => None,
             // The element must be inside. This dequeue got it, so the dequeues of unknown outcome
             // did not. Their count stays, because each may still have taken another element.
             (Call::Dequeue, Some(Reply::Value(taken))) => {
                 let at = inside.binary_search(taken).ok()?;
                 Some(([&inside[..at], &inside[at + 1..]].concat().into(), *unknown_dequeues))
             }
-            // The outcome is unknown, or the reply names no single element. Importers split a call
-            // that took several elements into single dequeues.
+            // The outcome is unknown, or the element was not recorded.
             (Call::Dequeue, _) => Some((inside.clone(), unknown_dequeues + 1)),
-            // The model defines no result for a read, so it accepts any.
             (Call::Read, _) => Some(state.clone()),
             _ => None,
         }
@@ -64,4 +63,18 @@ impl Model for Bag {
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
         matches!(call, Call::Read)
     }
+}
+
+/// The state in which exactly `elements` are inside. Each other element must have gone to a dequeue
+/// of unknown outcome, which is then used up.
+fn exactly(state: &(Box<[Value]>, u32), elements: &[Value]) -> Option<(Box<[Value]>, u32)> {
+    let (inside, unknown_dequeues) = state;
+    let elements = sorted(elements);
+    // Both lists are ascending, so one pass finds each element.
+    let mut remaining = inside.iter();
+    if !elements.iter().all(|element| remaining.any(|other| other == element)) {
+        return None;
+    }
+    let unused = unknown_dequeues.checked_sub((inside.len() - elements.len()) as u32)?;
+    Some((elements.into(), unused))
 }

@@ -6,6 +6,9 @@
 //! all a model must define. The *search* looks for an order of the operations in which every step
 //! is possible, and the other methods of [`Model`] help it to save time and memory.
 //!
+//! An order that the search or a shortcut finds for a built-in model is replayed through
+//! `specification.rs`, which computes every reply, before the verdict is that a level holds.
+//!
 //! The built-in models use the history's [`Call`](crate::history::Call) and
 //! [`Reply`](crate::history::Reply). Your own can have any types. Give it to a
 //! [`Checker`](crate::custom::Checker), or for the verdict alone to
@@ -53,8 +56,10 @@ mod priority;
 mod queue;
 mod register;
 mod set;
+pub(crate) mod specification;
 mod stack;
 pub mod store;
+mod store_log;
 mod store_names;
 mod store_slot;
 mod store_state;
@@ -68,6 +73,7 @@ pub use counter::Counter;
 pub use kv::KeyValue;
 pub use lists::Transactions;
 pub use mutex::Mutex;
+pub(crate) use priority::Priority;
 pub use priority::PriorityQueue;
 pub use queue::Queue;
 pub use register::Register;

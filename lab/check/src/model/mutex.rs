@@ -48,7 +48,7 @@ impl Model for Mutex {
             // to leave it out.
             (Lock::Held(_), Call::Acquire) if is_refused => Some(*state),
             (Lock::Held(last), Call::Release) => Some(Lock::Free(last)),
-            // The model defines no result for a read, so it accepts any.
+            // A read has no defined result, so a history in which it has one stays unknown.
             (_, Call::Read) => Some(*state),
             _ => None,
         }

@@ -1,12 +1,37 @@
 //! A priority queue: insert ([`Call::Enqueue`]) and take the least element ([`Call::Dequeue`], nil
-//! from an empty queue). A read looks at the least element.
+//! from an empty queue). A read returns the least element, or all elements in any order.
 //!
 //! Numbers come before texts, each in their own order. A [`Value`] is only an index into the
 //! history's table, and says nothing about that order. So all values are ranked once, in advance.
 
 use super::Model;
 use super::stack::pop_or_peek;
-use crate::history::{Call, History, Reply, Value};
+use crate::history::{Call, Datum, History, Reply, Value};
+
+/// Sorts like an element of a priority queue.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Priority<'a> {
+    /// The nearest `f64`, as an integer that sorts like it. The datum orders large integers that
+    /// have the same one.
+    Number(i64, &'a Datum),
+    Other(&'a Datum),
+}
+
+impl Priority<'_> {
+    pub(crate) fn of(element: &Datum) -> Priority<'_> {
+        let number = match element {
+            Datum::Int(number) => Some(*number as f64),
+            // A decimal is stored as its text. A text that spells an integer was in quotes.
+            Datum::Text(text) if text.parse::<i64>().is_err() => text.parse().ok(),
+            _ => None,
+        };
+        let Some(number) = number.filter(|number: &f64| number.is_finite()) else {
+            return Priority::Other(element);
+        };
+        let magnitude = number.abs().to_bits().cast_signed();
+        Priority::Number(if number < 0.0 { -magnitude } else { magnitude }, element)
+    }
+}
 
 /// One priority queue, empty at first.
 pub struct PriorityQueue {
@@ -18,7 +43,7 @@ impl PriorityQueue {
     /// A queue that ranks the values of this history.
     pub fn new(history: &History) -> PriorityQueue {
         let mut ascending: Vec<u32> = (0..history.values.len() as u32).collect();
-        ascending.sort_by(|one, other| history.values.get(*one).cmp(history.values.get(*other)));
+        ascending.sort_by_cached_key(|&value| Priority::of(history.values.get(value)));
         let mut rank = vec![0; ascending.len()];
         for (position, value) in ascending.into_iter().enumerate() {
             rank[value as usize] = position as u32;
@@ -52,9 +77,7 @@ impl Model for PriorityQueue {
                 let at = state.partition_point(|&other| self.rank(other) > self.rank(*value));
                 Some([&state[..at], &[*value], &state[at..]].concat().into())
             }
-            // The least element is last, so a dequeue or a read works as on a stack: a reply of one
-            // value must be that element, and a dequeue removes it. A read that returns a list of
-            // all elements is accepted without a check.
+            // The least element is last, so a dequeue or a read works as on a stack.
             _ => pop_or_peek(state, call, reply),
         }
     }

@@ -22,7 +22,7 @@ impl Model for Stack {
     fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
         match (call, reply) {
             (Call::Enqueue(value), _) => Some([&state[..], &[*value]].concat().into()),
-            // A read of all elements is checked here, because `pop_or_peek` accepts any list.
+            // `pop_or_peek` accepts the elements in any order.
             (Call::Read, Some(Reply::Values(all))) if all != state => None,
             _ => pop_or_peek(state, call, reply),
         }
@@ -40,11 +40,14 @@ impl Model for Stack {
     }
 }
 
+pub(super) fn sorted(elements: &[Value]) -> Vec<Value> {
+    let mut elements = elements.to_vec();
+    elements.sort_unstable();
+    elements
+}
+
 /// The elements after a dequeue or a read, in a collection that gives out its last element next;
 /// `None` if the call or its reply is impossible. The priority queue uses this function too.
-///
-/// Only a reply of one value is checked. A dequeue needs no more, because importers split a call
-/// that took several elements into single dequeues.
 pub(super) fn pop_or_peek(
     state: &[Value],
     call: &Call,
@@ -56,6 +59,8 @@ pub(super) fn pop_or_peek(
     };
     match (call, reply) {
         (Call::Dequeue | Call::Read, Some(Reply::Value(returned))) if *returned != top => None,
+        (_, Some(Reply::Values(all))) if sorted(all) != sorted(state) => None,
+        (Call::Dequeue, Some(Reply::Values(_))) => Some(Box::default()),
         // A dequeue of unknown outcome also takes the top. It may never have taken effect, but the
         // search covers that case by trying to leave the operation out.
         (Call::Dequeue, _) => Some(rest.into()),

@@ -8,23 +8,25 @@
 //! A *lease* is a timer to which keys can be attached: they are deleted when it expires or is
 //! revoked. A *compaction* discards the revisions below a given one.
 //!
-//! The model checks only what the history shows, so that an incomplete recording does not make a
-//! correct store look wrong:
+//! A *pair* is a key with its value and revisions, as a read returns it. A *refusal* is a reply
+//! with one of etcd's errors: a revision is compacted or in the future, or a lease is missing.
 //!
-//! - A field that a recorded reply lacks (a number of -1, a missing body) is not checked.
+//! The model compares all that the history shows, and assumes nothing beyond that:
+//!
+//! - A field that a recorded reply lacks (a number of -1, a missing body) is not compared.
 //! - A lease may have been granted before the history began. So a lease without a recorded grant is
-//!   assumed to exist, until it is revoked.
+//!   assumed to exist, until it is revoked or refused.
 //! - A key from before the history is [`Slot::Unknown`] until it is read or written. The expiry of
 //!   its lease is considered only after a read has shown which lease that is.
 //!
-//! Authentication is not modelled. Neither is the sort order of a range, because the parsers of
-//! histories sort the pairs of each reply by key.
+//! Authentication is not modelled. The pairs of a reply must be in the order of their keys.
 //!
 //! [`Store`] executes requests. If replies have revisions, the checker replays them in that order.
 //! Otherwise it searches for an order, with [`StoreModel`].
 
 pub use super::store_names::Names;
 pub use super::store_slot::{Entry, Mismatch, Slot, agrees};
+pub(crate) use super::store_state::Cause;
 pub use super::store_state::{Origin, Store};
 
 use super::Model;
@@ -45,7 +47,7 @@ impl Model for StoreModel<'_> {
     type State = Store;
 
     fn initial(&self) -> Store {
-        Store::new(self.names, self.origin)
+        Store::for_history(self.names, self.origin)
     }
 
     /// The store after the request; `None` if etcd would not have given this reply. A `reply` of
@@ -54,8 +56,8 @@ impl Model for StoreModel<'_> {
         let Call::Etcd(request) = call else { return None };
         let reply = match reply {
             Some(Reply::Etcd(reply)) => Some(&**reply),
-            // A reply that is not one of etcd's has nothing to check, like a missing one.
-            _ => None,
+            None | Some(Reply::Done) => None,
+            Some(_) => return None,
         };
         let mut after = state.clone();
         after.apply(self.names, request, reply).ok()?;

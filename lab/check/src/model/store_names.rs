@@ -1,11 +1,13 @@
-//! The order of a history's keys, for the model of etcd's store.
+//! The order of a history's keys and values, for the model of etcd's store.
 //!
 //! etcd's ranges follow the bytes of the keys' names, but a [`Key`] is only an index into the
 //! history's table. So the names are sorted once. A key's position in that order is its *rank*, and
 //! a range of keys is a range of ranks.
 
-use crate::etcd::RangeEnd;
-use crate::history::{History, Key};
+use std::cmp::Ordering;
+
+use crate::etcd::{CompareResult, CompareTarget, RangeEnd, Request, TxnOp};
+use crate::history::{Call, Datum, History, Key, Table, Value};
 
 /// The order of key names, which ranges follow.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -14,22 +16,49 @@ pub struct Names {
     rank: Vec<u32>,
     /// For each rank, its key.
     key: Vec<Key>,
+    /// For each value, its position in the order of the bytes. It is empty unless a transaction
+    /// asks whether a value is greater or less than another.
+    value_rank: Vec<u32>,
+    /// Whether the history has a watch, or a read that names a revision.
+    looks_back: bool,
 }
 
 impl Names {
     /// Sorts the keys of a history by the bytes of their names.
     pub fn new(history: &History) -> Names {
-        let count = history.keys.len() as u32;
-        // A name may also be a number. etcd knows only bytes, so it is sorted as a text: 10 comes
-        // before 9.
-        let texts: Vec<String> = (0..count).map(|i| history.keys.get(i).to_string()).collect();
-        let mut sorted: Vec<Key> = (0..count).map(Key).collect();
-        sorted.sort_by(|a, b| texts[a.0 as usize].as_bytes().cmp(texts[b.0 as usize].as_bytes()));
-        let mut rank = vec![0; sorted.len()];
-        for (position, key) in sorted.iter().enumerate() {
-            rank[key.0 as usize] = position as u32;
+        let mut looks_back = !history.watches.is_empty();
+        let mut orders_values = false;
+        for operation in &history.operations {
+            let Call::Etcd(request) = &operation.call else { continue };
+            match &**request {
+                Request::Range(range) => looks_back |= range.revision > 0,
+                Request::Txn(txn) => {
+                    let mut steps = txn.then.iter().chain(&txn.otherwise);
+                    looks_back |=
+                        steps.any(|step| matches!(step, TxnOp::Range(range) if range.revision > 0));
+                    orders_values |= txn.compares.iter().any(|compare| {
+                        matches!(compare.target, CompareTarget::Value(_))
+                            && matches!(
+                                compare.result,
+                                CompareResult::Greater | CompareResult::Less
+                            )
+                    });
+                }
+                _ => {}
+            }
         }
-        Names { rank, key: sorted }
+        let (sorted, rank) = by_bytes(&history.keys);
+        let value_rank = if orders_values { by_bytes(&history.values).1 } else { Vec::new() };
+        Names { rank, key: sorted.into_iter().map(Key).collect(), value_rank, looks_back }
+    }
+
+    pub(super) fn looks_back(&self) -> bool {
+        self.looks_back
+    }
+
+    /// How the bytes of two values compare; `None` unless the history has such a comparison.
+    pub(super) fn compare_values(&self, one: Value, other: Value) -> Option<Ordering> {
+        Some(self.value_rank.get(one.0 as usize)?.cmp(self.value_rank.get(other.0 as usize)?))
     }
 
     /// All keys, by rank.
@@ -53,4 +82,19 @@ impl Names {
             RangeEnd::Open => start..self.key.len(),
         }
     }
+}
+
+/// The IDs of a table in the order of their bytes, and the position of each ID in that order. etcd
+/// knows only bytes, so a number is sorted as a text: 10 comes before 9.
+fn by_bytes(table: &Table) -> (Vec<u32>, Vec<u32>) {
+    let mut sorted: Vec<u32> = (0..table.len() as u32).collect();
+    sorted.sort_by_cached_key(|&id| match table.get(id) {
+        Datum::Nil => String::new(),
+        other => other.to_string(),
+    });
+    let mut rank = vec![0; sorted.len()];
+    for (position, &id) in (0..).zip(&sorted) {
+        rank[id as usize] = position;
+    }
+    (sorted, rank)
 }

@@ -1,13 +1,10 @@
 //! One key of etcd's store: what it holds, and how replies and transactions are compared with it.
 //!
-//! A *revision* is the number of a change of the whole store. A *pair* is a key with its value and
-//! numbers, as a reply reports it. A *lease* is a timer whose expiry deletes the keys that are
-//! attached to it.
-//!
 //! A history may begin when the store has contents already, and may not record every field of a
 //! reply. So a whole key can be [`Slot::Unknown`], and each of its numbers can be [`UNRECORDED`].
 //! What is not known agrees with everything; otherwise a correct store would be reported as wrong.
 
+use super::store_names::Names;
 use crate::etcd::{Compare, CompareResult, CompareTarget, KeyValue, Put, UNRECORDED};
 use crate::history::Value;
 
@@ -86,13 +83,15 @@ impl Slot {
     }
 
     /// Whether a transaction's comparison holds for this key; `None` if that is not known.
-    pub(super) fn satisfies(&self, compare: &Compare) -> Option<bool> {
+    pub(super) fn satisfies(&self, names: &Names, compare: &Compare) -> Option<bool> {
         let (actual, operand) = match compare.target {
             CompareTarget::Version(operand) => (self.number(|entry| entry.version)?, operand),
             CompareTarget::Create(operand) => (self.number(|entry| entry.create)?, operand),
             CompareTarget::Mod(operand) => (self.number(|entry| entry.modified)?, operand),
             CompareTarget::Lease(operand) => (self.number(|entry| entry.lease)?, operand),
-            CompareTarget::Value(operand) => return self.compare_value(compare.result, operand),
+            CompareTarget::Value(operand) => {
+                return self.compare_value(names, compare.result, operand);
+            }
         };
         Some(match compare.result {
             CompareResult::Equal => actual == operand,
@@ -112,16 +111,24 @@ impl Slot {
     }
 
     /// Whether the key's value has this relation to `operand`; `None` if that is not known.
-    fn compare_value(&self, relation: CompareResult, operand: Value) -> Option<bool> {
+    fn compare_value(
+        &self,
+        names: &Names,
+        relation: CompareResult,
+        operand: Value,
+    ) -> Option<bool> {
         match (self, relation) {
             (Slot::Unknown, _) => None,
             // In etcd, every comparison with the value of an absent key fails, even "not equal".
             (Slot::Absent, _) => Some(false),
             (Slot::Present(entry), CompareResult::Equal) => Some(entry.value == operand),
             (Slot::Present(entry), CompareResult::NotEqual) => Some(entry.value != operand),
-            // A `Value` is only an index into the history's table, and does not show the order of
-            // the texts.
-            (Slot::Present(_), CompareResult::Greater | CompareResult::Less) => None,
+            (Slot::Present(entry), CompareResult::Greater) => {
+                Some(names.compare_values(entry.value, operand)?.is_gt())
+            }
+            (Slot::Present(entry), CompareResult::Less) => {
+                Some(names.compare_values(entry.value, operand)?.is_lt())
+            }
         }
     }
 }

@@ -1,32 +1,24 @@
-//! The state of etcd's store, and the effect of each request on it.
+//! The specification of etcd's store: its state, and its answer to each request. The terms are
+//! defined in [`store`](super::store).
 //!
-//! The store's *revision* grows by one with each request that changes keys. A *lease* is a timer to
-//! which keys can be attached: they are deleted when it expires or is revoked. A *compaction*
-//! discards the revisions below a given one. A history may begin when the store has contents
-//! already. A key that the history names is then *unknown* until it is read or written, and there
-//! may also be *unnamed* keys, which the history never mentions.
+//! Each request is executed and checked in one step: the store does what etcd would do, and returns
+//! a [`Mismatch`] if the recorded reply is not the one that etcd would give.
 //!
-//! Each request is applied and checked in one step: the store does what etcd would do, and returns
-//! a [`Mismatch`] if the recorded reply is not the one that etcd would give. A number that a reply
-//! lacks is `UNRECORDED`, and is not checked. A *pair* is a key with its value and revisions, as a
-//! read returns it.
-//!
-//! A *refusal* is a reply with one of etcd's errors. It is wrong only if the history shows that its
-//! cause did not exist. It changes nothing, but may reveal that a lease has expired.
-//!
-//! Leases and compactions are checked only in part. A reply that is accepted unchecked can only
-//! hide a violation, and never causes a report by itself.
+//! A history may begin when the store has contents already. A key that the history names is then
+//! *unknown* until it is read or written, and there may also be *unnamed* keys, which the history
+//! never mentions.
 //!
 //! A request without a reply may never have arrived. The code here assumes that it did arrive. The
 //! caller, which looks for an order of the requests, also tries the history without it.
 
 use std::collections::BTreeMap;
 
+use super::store_log::{Log, Replaced};
 use super::store_names::Names;
 use super::store_slot::{Mismatch, Slot, agrees};
 use crate::etcd::{
-    Compare, DeleteRange, Put, Range, RangeEnd, RangeReply, Reply, ReplyBody, Request, Txn, TxnOp,
-    TxnReply, UNRECORDED,
+    COUNT_ONLY, Compare, DeleteRange, Put, Range, RangeEnd, RangeReply, Reply, ReplyBody, Request,
+    Txn, TxnOp, TxnReply, UNRECORDED,
 };
 use crate::history::Key;
 
@@ -39,22 +31,21 @@ pub enum Origin {
     Unknown(i64),
 }
 
-/// The keys and leases of the store at its current revision. Older revisions are not kept.
+/// The keys and leases of the store, and its earlier revisions.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Store {
     /// The revision of the last change of any key, or 1 in a new store.
     pub revision: i64,
     /// What each key holds, by its *rank*: its position among the sorted key names in [`Names`].
     slots: Vec<Slot>,
-    /// The leases that the history has granted or revoked. Any other lease may exist or not.
+    /// `None` for a history that never looks back, which then needs no memory for the past.
+    log: Option<Log>,
+    /// The leases that the history has shown. Any other lease may exist or not.
     leases: BTreeMap<i64, Lease>,
-    /// Whether the store may have keys that the history never names, because it was not fresh.
-    has_unnamed_keys: bool,
-    /// The highest revision at which the history shows a compaction, or 0 if it shows none. It is
-    /// used only to check the refusals of later compactions. A compaction creates no revision, so
-    /// revisions do not show whether a read came before or after it, and reads are not checked
-    /// against it. The cost is that a wrong "compacted" refusal of a read goes unnoticed, as does
-    /// an answer from a compacted revision.
+    /// The revision up to which the store had unknown contents; 0 if it was fresh.
+    unknown_until: i64,
+    /// The revision of the last compaction, which is the oldest that can be read; 0 before the
+    /// first.
     pub compacted: i64,
 }
 
@@ -63,6 +54,16 @@ enum Lease {
     /// Revoked or expired.
     Revoked,
     Granted,
+}
+
+/// Whether a refusal has its cause. The variants ascend from wrong to right.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Cause {
+    Absent,
+    /// The refusal is right if this lease has expired. It has no keys, so nothing else shows that.
+    Expiry(i64),
+    /// The cause is there, or may be left from before the history.
+    Present,
 }
 
 /// Whether a request has changed a key, and so creates a revision. The variants ascend, so that the
@@ -75,21 +76,28 @@ enum Effect {
     Changed,
 }
 
-/// An estimate of the memory for one entry of `Store::leases`, with its share of the tree.
+/// Estimates of the memory for one entry of `Store::leases`, and for a state's own part of the log.
 const LEASE_BYTES: usize = 24;
+const LOG_BYTES: usize = 96;
 
-type Checked = Result<(), Mismatch>;
+type Checked<T = ()> = Result<T, Mismatch>;
 
 impl Store {
     /// The store before the first operation of a history.
     pub fn new(names: &Names, origin: Origin) -> Store {
-        let (revision, slot) = match origin {
-            Origin::Fresh => (1, Slot::Absent),
-            Origin::Unknown(revision) => (revision, Slot::Unknown),
+        let (revision, unknown_until, slot) = match origin {
+            Origin::Fresh => (1, 0, Slot::Absent),
+            Origin::Unknown(revision) => (revision, revision, Slot::Unknown),
         };
         let slots = vec![slot; names.keys().len()];
-        let has_unnamed_keys = origin != Origin::Fresh;
-        Store { revision, slots, leases: BTreeMap::new(), has_unnamed_keys, compacted: 0 }
+        let log = Some(Log::default());
+        Store { revision, slots, log, leases: BTreeMap::new(), unknown_until, compacted: 0 }
+    }
+
+    /// Like [`Store::new`], for the requests of the history of `names` alone.
+    pub(crate) fn for_history(names: &Names, origin: Origin) -> Store {
+        let store = Store::new(names, origin);
+        if names.looks_back() { store } else { Store { log: None, ..store } }
     }
 
     /// What a key holds at the current revision.
@@ -102,6 +110,13 @@ impl Store {
         names.keys().iter().copied().zip(self.slots.iter().copied())
     }
 
+    /// The keys that the current revision has changed or may have, each with what it held before.
+    pub(crate) fn last_changes(&self, names: &Names) -> Vec<(Key, Slot)> {
+        let changes = self.log.iter().flat_map(|log| log.after(self.revision - 1));
+        let changes = changes.filter(|change| change.revision == self.revision);
+        changes.map(|change| (names.keys()[change.rank], change.before)).collect()
+    }
+
     /// The leases that have keys, ascending. The expiry of one of them would create a revision.
     pub fn expirable(&self) -> Vec<i64> {
         let mut leases: Vec<i64> = self.slots.iter().filter_map(Slot::lease).collect();
@@ -112,26 +127,17 @@ impl Store {
 
     /// The memory that the store owns on the heap, in bytes.
     pub(super) fn heap_bytes(&self) -> usize {
-        self.slots.capacity() * size_of::<Slot>() + self.leases.len() * LEASE_BYTES
+        let log = if self.log.is_some() { LOG_BYTES } else { 0 };
+        self.slots.capacity() * size_of::<Slot>() + self.leases.len() * LEASE_BYTES + log
     }
 
     /// Executes `request`, and checks `reply` as far as it was recorded. A `reply` of `None` is
     /// unknown. After a mismatch the store may be half changed, and must not be used any more.
     pub fn apply(&mut self, names: &Names, request: &Request, reply: Option<&Reply>) -> Checked {
-        let body = reply.map(|reply| &reply.body);
-        let mut effect = Effect::Unchanged;
-        match request {
-            Request::Range(range) => self.on_range(names, range, body)?,
-            Request::Put(put) => effect = self.on_put(names, put, body)?,
-            Request::Delete(range) => effect = self.on_delete(names, range, body)?,
-            Request::Txn(txn) => effect = self.on_txn(names, txn, body)?,
-            Request::LeaseGrant { id, .. } => self.on_lease_grant(*id, body)?,
-            Request::LeaseRevoke { id } => effect = self.on_lease_revoke(*id, body),
-            Request::Compact { revision } => self.on_compact(*revision, body)?,
-            // The model has no clock, so a keep-alive has no effect. Only the revision in these
-            // replies is checked.
-            Request::LeaseKeepAlive { .. } | Request::Other => {}
-        }
+        let effect = match reply.map(|reply| &reply.body) {
+            Some(refusal) if refusal.is_refusal() => self.refuse(names, request, refusal)?,
+            body => self.execute(names, request, body)?,
+        };
         let creates_revision = match effect {
             Effect::Unchanged => false,
             // The revision in the reply shows whether something was removed. Without a reply,
@@ -143,84 +149,321 @@ impl Store {
         if creates_revision {
             self.revision += 1;
         }
-        // The header of a reply has the revision after the request. A refusal has no header. Its
-        // revision is then 0, like one that was not recorded.
-        if let Some(reply) = reply
-            && reply.revision > 0
-            && reply.revision != self.revision
-        {
+        // The header of a reply has the revision after the request, or 0 if that was not recorded.
+        match reply.map_or(0, |reply| reply.revision) {
+            header if header <= 0 || header == self.revision => Ok(()),
+            header => Err(Mismatch(format!(
+                "it says revision {header}, but the store is at {}",
+                self.revision
+            ))),
+        }
+    }
+
+    /// Checks a reply that is a refusal.
+    fn refuse(&mut self, names: &Names, request: &Request, refusal: &ReplyBody) -> Checked<Effect> {
+        match self.cause(names, request, refusal) {
+            Cause::Present => {}
+            Cause::Expiry(lease) => _ = self.leases.insert(lease, Lease::Revoked),
+            Cause::Absent => {
+                return Err(Mismatch(match refusal {
+                    ReplyBody::FutureRevision => {
+                        format!("it was refused as future, but the store is at {}", self.revision)
+                    }
+                    ReplyBody::Compacted if self.compacted == 0 => {
+                        "it was refused as compacted, but nothing was compacted".into()
+                    }
+                    ReplyBody::Compacted => format!(
+                        "it was refused as compacted, but only {} was compacted",
+                        self.compacted
+                    ),
+                    _ => "it was refused because of its lease, which gives no cause".into(),
+                }));
+            }
+        }
+        Ok(Effect::Unchanged)
+    }
+
+    /// Whether etcd can answer `request` with this refusal now.
+    pub(crate) fn cause(&self, names: &Names, request: &Request, refusal: &ReplyBody) -> Cause {
+        let present_if = |is_present| if is_present { Cause::Present } else { Cause::Absent };
+        match (request, refusal) {
+            (Request::Range(range), _) => self.cause_in_step(&TxnOp::Range(range.clone()), refusal),
+            (Request::Put(put), _) => self.cause_in_step(&TxnOp::Put(put.clone()), refusal),
+            (Request::Txn(txn), _) => {
+                let holds = self.all_hold(names, &txn.compares);
+                let then = txn.then.iter().filter(|_| holds != Some(false));
+                let steps = then.chain(txn.otherwise.iter().filter(|_| holds != Some(true)));
+                let causes = steps.map(|step| self.cause_in_step(step, refusal));
+                causes.fold(Cause::Absent, |one, other| match (one, other) {
+                    // The refusal does not say which lease is missing, so neither is ended.
+                    (Cause::Expiry(one), Cause::Expiry(other)) if one != other => Cause::Present,
+                    _ => one.max(other),
+                })
+            }
+            (Request::Compact { revision }, ReplyBody::FutureRevision) => {
+                present_if(*revision > self.revision)
+            }
+            (Request::Compact { revision }, ReplyBody::Compacted) => {
+                present_if(*revision <= self.compacted.max(self.unknown_until))
+            }
+            (Request::LeaseGrant { id, .. }, ReplyBody::LeaseRefused) => {
+                present_if(!self.is_revoked(*id))
+            }
+            (Request::LeaseRevoke { id }, ReplyBody::LeaseRefused) => self.is_missing(*id),
+            // The leader renews leases by its own clock, so the order of the store's requests does
+            // not determine this reply. The guarantee `lease-timing` compares it with the times.
+            (Request::LeaseKeepAlive { .. }, ReplyBody::LeaseRefused) => Cause::Present,
+            _ => Cause::Absent,
+        }
+    }
+
+    fn cause_in_step(&self, step: &TxnOp, refusal: &ReplyBody) -> Cause {
+        match (step, refusal) {
+            _ if self.refusal_of(step).as_ref() == Some(refusal) => Cause::Present,
+            // A compaction before the history may have reached any revision of that time.
+            (TxnOp::Range(range), ReplyBody::Compacted)
+                if (1..self.unknown_until).contains(&range.revision) =>
+            {
+                Cause::Present
+            }
+            (TxnOp::Put(put), ReplyBody::LeaseRefused) if put.lease != 0 => {
+                self.is_missing(put.lease)
+            }
+            _ => Cause::Absent,
+        }
+    }
+
+    /// The store has no clock, so any lease may have expired. But the expiry of a lease with keys
+    /// creates a revision, which the caller must execute first.
+    fn is_missing(&self, lease: i64) -> Cause {
+        if lease == 0 || self.is_revoked(lease) {
+            Cause::Present
+        } else if self.has_keys(lease) {
+            Cause::Absent
+        } else {
+            Cause::Expiry(lease)
+        }
+    }
+
+    /// The refusal that etcd certainly gives to a read or a write now.
+    fn refusal_of(&self, step: &TxnOp) -> Option<ReplyBody> {
+        match step {
+            // A revision of 0 or less asks for the current one.
+            TxnOp::Range(range) if range.revision <= 0 => None,
+            TxnOp::Range(range) if range.revision > self.revision => {
+                Some(ReplyBody::FutureRevision)
+            }
+            TxnOp::Range(range) if range.revision < self.compacted => Some(ReplyBody::Compacted),
+            TxnOp::Put(put) if self.is_revoked(put.lease) => Some(ReplyBody::LeaseRefused),
+            TxnOp::Range(_) | TxnOp::Put(_) | TxnOp::Delete(_) => None,
+        }
+    }
+
+    /// Executes a request whose reply is missing, or is no refusal.
+    fn execute(
+        &mut self,
+        names: &Names,
+        request: &Request,
+        body: Option<&ReplyBody>,
+    ) -> Checked<Effect> {
+        let is_answered = body.is_some();
+        match (request, body.unwrap_or(&ReplyBody::Nothing)) {
+            (Request::Range(range), ReplyBody::Nothing | ReplyBody::Range(_)) => {
+                if let Some(refusal) = self.refusal_of(&TxnOp::Range(range.clone())) {
+                    return self.refused(&refusal, is_answered);
+                }
+                if let Some(ReplyBody::Range(reply)) = body {
+                    self.range(names, range, reply)?;
+                }
+                Ok(Effect::Unchanged)
+            }
+            (Request::Put(put), ReplyBody::Nothing) => {
+                self.run(names, &[TxnOp::Put(put.clone())], &[], is_answered)
+            }
+            (Request::Delete(range), ReplyBody::Nothing) => self.delete(names, range, UNRECORDED),
+            (Request::Delete(range), ReplyBody::Deleted(count)) => {
+                self.delete(names, range, *count)
+            }
+            (Request::Txn(txn), ReplyBody::Nothing) => {
+                self.run(names, self.branch(names, txn, None)?, &[], is_answered)
+            }
+            (Request::Txn(txn), ReplyBody::Txn { succeeded, replies }) => {
+                self.run(names, self.branch(names, txn, *succeeded)?, replies, is_answered)
+            }
+            (Request::LeaseGrant { id, .. }, ReplyBody::Nothing) => {
+                // A granted lease without keys may have expired unnoticed, which frees its ID.
+                if self.knows_lease(*id) && self.has_keys(*id) && is_answered {
+                    return Err(Mismatch(format!("lease {id} was granted, but it still has keys")));
+                }
+                self.leases.insert(*id, Lease::Granted);
+                Ok(Effect::Unchanged)
+            }
+            (Request::LeaseRevoke { id }, ReplyBody::Nothing) if self.is_revoked(*id) => {
+                self.refused(&ReplyBody::LeaseRefused, is_answered)
+            }
+            (Request::LeaseRevoke { id }, ReplyBody::Nothing) => Ok(self.end_lease(*id)),
+            (Request::Compact { revision }, ReplyBody::Nothing) => {
+                if *revision > self.revision {
+                    return self.refused(&ReplyBody::FutureRevision, is_answered);
+                }
+                if *revision <= self.compacted && self.compacted > 0 {
+                    return self.refused(&ReplyBody::Compacted, is_answered);
+                }
+                self.compacted = (*revision).max(0);
+                Ok(Effect::Unchanged)
+            }
+            // These replies have only their header.
+            (Request::LeaseKeepAlive { .. } | Request::Other, ReplyBody::Nothing) => {
+                Ok(Effect::Unchanged)
+            }
+            _ => Err(Mismatch("it is the reply to another kind of request".into())),
+        }
+    }
+
+    /// The result of a request that etcd refuses. Without a reply, that may be what happened.
+    fn refused(&self, refusal: &ReplyBody, is_answered: bool) -> Checked<Effect> {
+        if !is_answered {
+            return Ok(Effect::Unchanged);
+        }
+        let why = match refusal {
+            ReplyBody::FutureRevision => format!("the store is only at revision {}", self.revision),
+            ReplyBody::Compacted => format!("the store was compacted at {}", self.compacted),
+            _ => "its lease had been revoked".to_string(),
+        };
+        Err(Mismatch(format!("it was not refused, but {why}")))
+    }
+
+    /// The branch that a transaction runs. `reported` says whether its comparisons held.
+    fn branch<'a>(
+        &self,
+        names: &Names,
+        txn: &'a Txn,
+        reported: Option<bool>,
+    ) -> Checked<&'a [TxnOp]> {
+        let succeeded = match (self.all_hold(names, &txn.compares), reported) {
+            (Some(actual), Some(reported)) if actual != reported => {
+                let held = |holds: bool| if holds { "held" } else { "did not hold" };
+                let (said, was) = (held(reported), held(actual));
+                return Err(Mismatch(format!("it says that the comparison {said}, but it {was}")));
+            }
+            // If the comparison involves unknown contents, believe the reply.
+            (Some(succeeded), _) | (None, Some(succeeded)) => succeeded,
+            // Nothing shows the branch, so prefer one that can change the store. A branch that only
+            // reads is like a request that never arrived, which the caller also tries. `must_guess`
+            // reports when this choice may be wrong.
+            (None, None) => only_reads(&txn.otherwise),
+        };
+        Ok(if succeeded { &txn.then } else { &txn.otherwise })
+    }
+
+    /// Executes steps at one revision. `replies` is empty if they were not recorded.
+    fn run(
+        &mut self,
+        names: &Names,
+        steps: &[TxnOp],
+        replies: &[TxnReply],
+        is_answered: bool,
+    ) -> Checked<Effect> {
+        // etcd checks all steps before it executes any.
+        if let Some(refusal) = steps.iter().find_map(|step| self.refusal_of(step)) {
+            return self.refused(&refusal, is_answered);
+        }
+        if !replies.is_empty() && replies.len() != steps.len() {
             return Err(Mismatch(format!(
-                "it says revision {}, but the store is at {}",
-                reply.revision, self.revision
+                "it has {} replies to {} steps",
+                replies.len(),
+                steps.len()
             )));
         }
-        Ok(())
-    }
-
-    fn on_range(&mut self, names: &Names, range: &Range, body: Option<&ReplyBody>) -> Checked {
-        // A request for a revision of 0 or less asks for the current revision.
-        let is_future = range.revision > self.revision;
-        let is_current = range.revision <= 0 || range.revision == self.revision;
-        match body {
-            Some(ReplyBody::FutureRevision) if !is_future => Err(Mismatch(format!(
-                "revision {} was refused as future, but the store is at {}",
-                range.revision, self.revision
-            ))),
-            Some(ReplyBody::Range(reply)) if is_current => self.range(names, range, reply),
-            Some(ReplyBody::Range(_)) if is_future => Err(Mismatch(format!(
-                "revision {} was answered, but the store is at {}",
-                range.revision, self.revision
-            ))),
-            // The rest is accepted. The contents at an older revision are not kept, so a read of
-            // them is left to a caller that remembers them. A refusal of the revision as compacted
-            // is not checked, so a wrong one goes unnoticed. A reply without a result has nothing
-            // to check.
-            _ => Ok(()),
+        let mut effect = Effect::Unchanged;
+        for (index, step) in steps.iter().enumerate() {
+            // `Put` is the only reply without a result, so it also stands for an unrecorded one.
+            match (step, replies.get(index).unwrap_or(&TxnReply::Put)) {
+                (TxnOp::Range(range), TxnReply::Range(reply)) => self.range(names, range, reply)?,
+                (TxnOp::Range(_), TxnReply::Put) => {}
+                (TxnOp::Put(put), TxnReply::Put) => effect = self.put(names, put),
+                (TxnOp::Delete(range), TxnReply::Deleted(count)) => {
+                    effect = effect.max(self.delete(names, range, *count)?);
+                }
+                (TxnOp::Delete(range), TxnReply::Put) => {
+                    effect = effect.max(self.delete(names, range, UNRECORDED)?);
+                }
+                _ => return Err(Mismatch(format!("step {} has another kind of reply", index + 1))),
+            }
         }
+        Ok(effect)
     }
 
-    /// Checks the reply to a read against the current contents, and learns the unknown keys that it
-    /// reveals.
+    /// Checks the reply to a read against the contents at its revision, and learns the unknown keys
+    /// that it reveals.
     pub fn range(&mut self, names: &Names, range: &Range, reply: &RangeReply) -> Checked {
-        // In etcd, a limit of 0 means no limit.
-        let limit = if range.limit > 0 { range.limit } else { i64::MAX };
-        // A reply that reaches the limit may omit keys that exist.
-        let is_complete = (reply.pairs.len() as i64) < limit;
+        let limit = match range.limit {
+            COUNT_ONLY => 0,
+            // In etcd, a limit of 0 means no limit.
+            limit if limit <= 0 => i64::MAX,
+            limit => limit,
+        };
+        let returned = reply.pairs.len() as i64;
+        if returned > limit {
+            return Err(Mismatch(format!("it has {returned} pairs, but its limit is {limit}")));
+        }
+        let is_complete = returned < limit;
+        let revision = if range.revision > 0 { range.revision } else { i64::MAX };
+        // What the keys held at that revision, if they have changed since. The oldest change wins.
+        let mut replaced = BTreeMap::new();
+        let ranks = names.ranks(range.key, range.end);
+        for change in self.log.iter().flat_map(|log| log.after(revision)) {
+            if ranks.contains(&change.rank) {
+                replaced.insert(change.rank, change.before);
+            }
+        }
         // The slots and the pairs are both in key order, so one pass matches them.
         let mut pairs = reply.pairs.iter().peekable();
-        // `count` is the number of keys that are known to exist in the range so far. A complete
-        // reply shows every key, so the count is then exact. Otherwise the limit may have hidden an
-        // unnamed key, or an unknown one (see the last arm below).
+        // The keys that are known to exist. The limit may have hidden unnamed or unknown ones.
         let mut count = 0;
         let mut is_count_exact = is_complete || !self.may_have_unnamed_keys(range.end);
-        for rank in names.ranks(range.key, range.end) {
+        for rank in ranks {
             let pair = pairs.next_if(|pair| pair.key == names.keys()[rank]);
-            match (self.slots[rank], pair) {
-                (Slot::Present(entry), Some(pair)) => {
-                    count += 1;
-                    agrees(&entry, pair)?;
+            let is_before_limit = is_complete || pairs.peek().is_some();
+            let then = if revision < self.unknown_until {
+                Some(&Slot::Unknown)
+            } else {
+                replaced.get(&rank)
+            };
+            let learned = match (then.unwrap_or(&self.slots[rank]), pair) {
+                (Slot::Present(entry), None) if is_before_limit => {
+                    let written = entry.modified;
+                    return Err(Mismatch(format!(
+                        "a key written at revision {written} is missing"
+                    )));
                 }
-                (Slot::Present(entry), None) => {
+                (Slot::Present(entry), pair) => {
                     count += 1;
-                    // A key that exists may be missing only if `limit` keys come before it.
-                    if count <= limit {
-                        let written = entry.modified;
-                        let problem = format!("a key written at revision {written} is missing");
-                        return Err(Mismatch(problem));
-                    }
+                    pair.map_or(Ok(()), |pair| agrees(entry, pair))?;
+                    continue;
                 }
+                (Slot::Absent, None) => continue,
                 (Slot::Absent, Some(_)) => {
                     return Err(Mismatch("a key is answered that was not there".into()));
                 }
-                (Slot::Absent, None) => {}
+                (Slot::Unknown, Some(pair)) if pair.modified > revision.min(self.unknown_until) => {
+                    return Err(Mismatch(format!(
+                        "it says modified at {}, but the key is from before that",
+                        pair.modified
+                    )));
+                }
                 (Slot::Unknown, Some(pair)) => {
                     count += 1;
-                    self.slots[rank] = Slot::learned_from(pair);
+                    Slot::learned_from(pair)
                 }
-                // A complete reply would have had the key, so the key does not exist.
-                (Slot::Unknown, None) if is_complete => self.slots[rank] = Slot::Absent,
-                // The key may be absent, or hidden by the limit. It stays unknown.
-                (Slot::Unknown, None) => is_count_exact = false,
+                (Slot::Unknown, None) if is_before_limit => Slot::Absent,
+                (Slot::Unknown, None) => {
+                    is_count_exact = false;
+                    continue;
+                }
+            };
+            if then.is_none() {
+                self.slots[rank] = learned;
             }
         }
         // The loop has taken every pair that is in the range and in key order.
@@ -231,7 +474,8 @@ impl Store {
             )));
         }
         // etcd counts all keys in the range, even those that the limit leaves out of the reply.
-        if reply.count != UNRECORDED && is_count_exact && reply.count != count {
+        let is_count_wrong = reply.count < count || (is_count_exact && reply.count > count);
+        if reply.count != UNRECORDED && is_count_wrong {
             return Err(Mismatch(format!("it says {} keys, but there were {count}", reply.count)));
         }
         Ok(())
@@ -240,64 +484,36 @@ impl Store {
     /// Whether a range may contain keys that the history never names. A single key is always named,
     /// by the request itself.
     fn may_have_unnamed_keys(&self, end: RangeEnd) -> bool {
-        self.has_unnamed_keys && end != RangeEnd::Single
+        self.unknown_until > 0 && end != RangeEnd::Single
     }
 
-    fn on_put(
-        &mut self,
-        names: &Names,
-        put: &Put,
-        body: Option<&ReplyBody>,
-    ) -> Result<Effect, Mismatch> {
-        // etcd refused the put because its lease is missing, so the put wrote nothing. But the
-        // refusal may reveal that the lease has expired, which deleted the keys of that lease.
-        if let Some(ReplyBody::LeaseRefused) = body {
-            return Ok(self.note_expiry(put.lease));
+    /// Changes a key at the next revision. The caller advances the revision, because all changes of
+    /// a request share one.
+    fn replace(&mut self, rank: usize, after: Slot) {
+        let before = std::mem::replace(&mut self.slots[rank], after);
+        if let Some(log) = &mut self.log {
+            log.push(Replaced { revision: self.revision + 1, rank, before });
         }
-        if self.is_revoked(put.lease) {
-            return refused_for_lease(put.lease, body);
-        }
-        self.put(names, put);
-        Ok(Effect::Changed)
     }
 
-    /// Writes a key at the next revision. The caller advances the revision, because all changes of
-    /// a transaction share one.
-    fn put(&mut self, names: &Names, put: &Put) {
-        let slot = &mut self.slots[names.rank(put.key)];
-        *slot = slot.after_put(put, self.revision + 1);
-    }
-
-    fn on_delete(
-        &mut self,
-        names: &Names,
-        range: &DeleteRange,
-        body: Option<&ReplyBody>,
-    ) -> Result<Effect, Mismatch> {
-        let reported = match body {
-            Some(ReplyBody::Deleted(count)) => *count,
-            _ => UNRECORDED,
-        };
-        self.delete(names, range, reported)
+    fn put(&mut self, names: &Names, put: &Put) -> Effect {
+        let rank = names.rank(put.key);
+        self.replace(rank, self.slots[rank].after_put(put, self.revision + 1));
+        Effect::Changed
     }
 
     /// Deletes a range. `reported` is the number of deleted keys according to the reply, or
     /// `UNRECORDED`.
-    fn delete(
-        &mut self,
-        names: &Names,
-        range: &DeleteRange,
-        reported: i64,
-    ) -> Result<Effect, Mismatch> {
+    fn delete(&mut self, names: &Names, range: &DeleteRange, reported: i64) -> Checked<Effect> {
         let mut present = 0;
         let mut unknown = 0;
-        for slot in &mut self.slots[names.ranks(range.key, range.end)] {
-            match slot {
+        for rank in names.ranks(range.key, range.end) {
+            match self.slots[rank] {
                 Slot::Present(_) => present += 1,
                 Slot::Unknown => unknown += 1,
-                Slot::Absent => {}
+                Slot::Absent => continue,
             }
-            *slot = Slot::Absent;
+            self.replace(rank, Slot::Absent);
         }
         // The deletion removed every present key. It may also have removed each unknown key, and
         // any number of unnamed ones. So only the bounds of the number are known.
@@ -316,87 +532,13 @@ impl Store {
         }
         // A deletion creates a revision only if it removes a key. If no key was known to exist and
         // the reply has no count, nothing shows whether it did.
-        let has_removed_key = present > 0 || reported > 0;
-        let may_have_removed_key = reported == UNRECORDED && at_most > 0;
-        Ok(if has_removed_key {
+        Ok(if present > 0 || reported > 0 {
             Effect::Changed
-        } else if may_have_removed_key {
+        } else if reported == UNRECORDED && at_most > 0 {
             Effect::Unclear
         } else {
             Effect::Unchanged
         })
-    }
-
-    /// A transaction runs its branch `then` if all its comparisons hold, and else its branch
-    /// `otherwise`. The field `succeeded` of the reply says whether they held.
-    fn on_txn(
-        &mut self,
-        names: &Names,
-        txn: &Txn,
-        body: Option<&ReplyBody>,
-    ) -> Result<Effect, Mismatch> {
-        let (reported, replies) = match body {
-            // A refused transaction changes nothing. The cause of the refusal is not checked, so a
-            // wrong refusal goes unnoticed. Unlike a refused put, it ends no lease: a transaction
-            // may name several leases, and the refusal does not say which one is missing.
-            Some(ReplyBody::LeaseRefused | ReplyBody::Compacted | ReplyBody::FutureRevision) => {
-                return Ok(Effect::Unchanged);
-            }
-            Some(ReplyBody::Txn { succeeded, replies }) => (*succeeded, &replies[..]),
-            // There is no reply, or its contents were not recorded.
-            _ => (None, &[][..]),
-        };
-        let succeeded = match (self.all_hold(names, &txn.compares), reported) {
-            (Some(actual), Some(reported)) if actual != reported => {
-                return Err(Mismatch(format!(
-                    "it says that the comparison {}, but it {}",
-                    held_or_not(reported),
-                    held_or_not(actual)
-                )));
-            }
-            (Some(actual), _) => actual,
-            // The comparison involves unknown contents, so believe the reply.
-            (None, Some(reported)) => reported,
-            // Nothing shows the branch, so prefer one that can change the store: `then` if
-            // `otherwise` only reads, and else `otherwise`. A branch that only reads is like a
-            // request that never arrived, which the caller also tries. `must_guess` reports when
-            // this choice may be wrong.
-            (None, None) => only_reads(&txn.otherwise),
-        };
-
-        let branch = if succeeded { &txn.then } else { &txn.otherwise };
-        // etcd checks the leases of the whole branch before it executes any step.
-        for operation in branch {
-            if let TxnOp::Put(put) = operation
-                && self.is_revoked(put.lease)
-            {
-                return refused_for_lease(put.lease, body);
-            }
-        }
-        let mut effect = Effect::Unchanged;
-        for (i, operation) in branch.iter().enumerate() {
-            match (operation, replies.get(i)) {
-                // A revision of 0 or less asks for the current contents. Unlike in `on_range`,
-                // `self.revision` need not name those: earlier steps may have changed the slots,
-                // while the revision advances only after the transaction. So a read that names a
-                // revision is not checked, which can only miss a violation.
-                (TxnOp::Range(range), Some(TxnReply::Range(reply))) if range.revision <= 0 => {
-                    self.range(names, range, reply)?;
-                }
-                (TxnOp::Range(_), _) => {}
-                (TxnOp::Put(put), _) => {
-                    self.put(names, put);
-                    effect = Effect::Changed;
-                }
-                (TxnOp::Delete(range), Some(TxnReply::Deleted(count))) => {
-                    effect = effect.max(self.delete(names, range, *count)?);
-                }
-                (TxnOp::Delete(range), _) => {
-                    effect = effect.max(self.delete(names, range, UNRECORDED)?);
-                }
-            }
-        }
-        Ok(effect)
     }
 
     /// Whether [`Store::apply`] would have to guess the branch of a transaction. A mismatch after a
@@ -409,8 +551,9 @@ impl Store {
     ) -> bool {
         let Request::Txn(txn) = request else { return false };
         let is_choice_open = match reply.map(|reply| &reply.body) {
-            // The reply names the branch.
+            // The reply names the branch, or none has run.
             Some(ReplyBody::Txn { succeeded: Some(_), .. }) => false,
+            Some(body) if body.is_refusal() => false,
             // The transaction was answered, but its branch was not recorded. The choice matters if
             // either branch writes.
             Some(_) => !only_reads(&txn.then) || !only_reads(&txn.otherwise),
@@ -426,51 +569,13 @@ impl Store {
     fn all_hold(&self, names: &Names, compares: &[Compare]) -> Option<bool> {
         let mut all_hold = Some(true);
         for compare in compares {
-            match self.slots[names.rank(compare.key)].satisfies(compare) {
+            match self.slots[names.rank(compare.key)].satisfies(names, compare) {
                 Some(true) => {}
                 Some(false) => return Some(false),
                 None => all_hold = None,
             }
         }
         all_hold
-    }
-
-    fn on_lease_grant(&mut self, id: i64, body: Option<&ReplyBody>) -> Checked {
-        match body {
-            // etcd refuses to grant an ID that is in use. That is certainly wrong only for a lease
-            // that has ended: any other ID may have been granted outside the history.
-            Some(ReplyBody::LeaseRefused) if self.is_revoked(id) => {
-                Err(Mismatch(format!("lease {id} was refused as existing, but had been revoked")))
-            }
-            Some(ReplyBody::LeaseRefused) => Ok(()),
-            // A grant is accepted even if the lease counts as granted. The model has no clock, so
-            // the lease may have expired unnoticed, which frees its ID.
-            _ => {
-                self.leases.insert(id, Lease::Granted);
-                Ok(())
-            }
-        }
-    }
-
-    fn on_lease_revoke(&mut self, id: i64, body: Option<&ReplyBody>) -> Effect {
-        match body {
-            // etcd refuses to revoke a lease that does not exist, so the lease may have expired.
-            Some(ReplyBody::LeaseRefused) => self.note_expiry(id),
-            // Success is accepted even if the lease has ended already. That is a limitation, which
-            // can only miss a violation: such a lease has no keys left to delete.
-            _ => self.end_lease(id),
-        }
-    }
-
-    /// Ends a lease that a refusal reports as missing. The model has no clock, so any lease may
-    /// have expired unnoticed. Later replies must agree that the lease and its keys are gone.
-    fn note_expiry(&mut self, lease: i64) -> Effect {
-        // The refusal shows an expiry only if the lease is known to have existed: it was granted,
-        // or a key is attached to it. Any other lease may never have existed. The ID 0 stands for
-        // no lease.
-        let is_granted = lease != 0 && self.leases.get(&lease) == Some(&Lease::Granted);
-        let has_existed = is_granted || self.expirable().contains(&lease);
-        if has_existed { self.end_lease(lease) } else { Effect::Unchanged }
     }
 
     /// Ends a lease, by revocation or expiry. If it has keys, they are deleted at one new revision.
@@ -485,18 +590,20 @@ impl Store {
         let is_known = self.leases.insert(lease, Lease::Revoked).is_some();
         // A lease that the history has neither granted nor revoked is from before the history.
         // Unless the store was fresh, it may have keys that no reply has shown.
-        let may_have_old_keys = self.has_unnamed_keys && !is_known;
+        let may_have_old_keys = self.unknown_until > 0 && !is_known;
         let mut effect = if may_have_old_keys { Effect::Unclear } else { Effect::Unchanged };
-        for slot in &mut self.slots {
-            let Slot::Present(entry) = slot else { continue };
-            if entry.lease == lease {
-                *slot = Slot::Absent;
-                effect = Effect::Changed;
-            } else if entry.lease == UNRECORDED && may_have_old_keys {
-                // The key is from before the history, and the read that showed it did not record
-                // its lease. If the ending lease is that old too, it may be the key's, so the key
-                // may be gone. A lease that the history granted cannot have such a key.
-                *slot = Slot::Unknown;
+        for rank in 0..self.slots.len() {
+            match self.slots[rank] {
+                slot if slot.lease() == Some(lease) => {
+                    self.replace(rank, Slot::Absent);
+                    effect = Effect::Changed;
+                }
+                // No read has shown the lease of this old key, so the key may be gone.
+                Slot::Present(entry) if may_have_old_keys && entry.lease == UNRECORDED => {
+                    self.replace(rank, Slot::Unknown);
+                }
+                Slot::Unknown if may_have_old_keys => self.replace(rank, Slot::Unknown),
+                Slot::Present(_) | Slot::Unknown | Slot::Absent => {}
             }
         }
         effect
@@ -508,90 +615,16 @@ impl Store {
         lease != 0 && self.leases.get(&lease) == Some(&Lease::Revoked)
     }
 
-    fn on_compact(&mut self, revision: i64, body: Option<&ReplyBody>) -> Checked {
-        // etcd refuses to compact at a revision that is compacted already. Until the history shows
-        // a compaction, one from outside the history may explain any such refusal. From then on,
-        // the history is assumed to show every compaction.
-        //
-        // Unlike for a read, a refusal of the revision as a future one is not compared with
-        // `self.revision`. That is a limitation. A refused compaction changes nothing, so the only
-        // cost is that a wrong refusal goes unnoticed.
-        let is_known_uncompacted = self.compacted != 0 && revision > self.compacted;
-        match body {
-            Some(ReplyBody::Compacted) if is_known_uncompacted => Err(Mismatch(format!(
-                "compaction at {revision} refused, but only {} was compacted",
-                self.compacted
-            ))),
-            Some(ReplyBody::Compacted | ReplyBody::FutureRevision) => Ok(()),
-            _ => {
-                self.compacted = self.compacted.max(revision);
-                Ok(())
-            }
-        }
+    /// Whether the lease has been granted or has ended since the history began.
+    pub(crate) fn knows_lease(&self, lease: i64) -> bool {
+        self.leases.contains_key(&lease)
     }
-}
 
-/// The result of a request that attaches a key to a revoked lease. etcd refuses such a request, and
-/// without a reply that may be what happened. The callers have handled a recorded refusal already,
-/// so any `body` here means that the request was wrongly accepted.
-fn refused_for_lease(lease: i64, body: Option<&ReplyBody>) -> Result<Effect, Mismatch> {
-    match body {
-        None => Ok(Effect::Unchanged),
-        Some(_) => {
-            Err(Mismatch(format!("it was attached to lease {lease}, which had been revoked")))
-        }
+    fn has_keys(&self, lease: i64) -> bool {
+        self.slots.iter().any(|slot| slot.lease() == Some(lease))
     }
 }
 
 fn only_reads(branch: &[TxnOp]) -> bool {
     branch.iter().all(|operation| matches!(operation, TxnOp::Range(_)))
-}
-
-fn held_or_not(holds: bool) -> &'static str {
-    if holds { "held" } else { "did not hold" }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::builder::Builder;
-    use crate::etcd::KeyValue;
-    use crate::history::{Datum, ModelKind};
-
-    /// A limited read may omit a known key, even if an unknown key lies before it.
-    #[test]
-    fn a_limit_excuses_keys_after_an_unknown_one() {
-        let mut builder = Builder::new("limit", "none", ModelKind::Etcd);
-        let [a, _b, c] = ["a", "b", "c"].map(|name| builder.key(Datum::text(name)));
-        let value = builder.value(Datum::Int(1));
-        let names = Names::new(&builder.finish());
-        let mut store = Store::new(&names, Origin::Unknown(10));
-        store.apply(&names, &Request::Put(Put { key: c, value, lease: 0 }), None).unwrap();
-
-        let first = KeyValue { key: a, value, create: 5, modified: 5, version: 1, lease: 0 };
-        let reply = RangeReply { pairs: Box::new([first]), count: 3 };
-        let range =
-            Range { key: a, end: RangeEnd::Open, revision: 0, limit: 1, serializable: false };
-        assert_eq!(store.clone().range(&names, &range, &reply), Ok(()));
-        // With room for a second pair, the reply must have `c`.
-        assert!(store.range(&names, &Range { limit: 2, ..range }, &reply).is_err());
-    }
-
-    #[test]
-    fn a_read_at_a_negative_revision_is_checked_as_current() {
-        let mut builder = Builder::new("negative", "none", ModelKind::Etcd);
-        let key = builder.key(Datum::text("a"));
-        let [one, two] = [1, 2].map(|number| builder.value(Datum::Int(number)));
-        let names = Names::new(&builder.finish());
-        let mut store = Store::new(&names, Origin::Fresh);
-        store.apply(&names, &Request::Put(Put { key, value: one, lease: 0 }), None).unwrap();
-
-        let range =
-            Range { key, end: RangeEnd::Single, revision: -1, limit: 0, serializable: false };
-        for (value, is_right) in [(one, true), (two, false)] {
-            let pair = KeyValue { key, value, create: 2, modified: 2, version: 1, lease: 0 };
-            let body = ReplyBody::Range(RangeReply { pairs: Box::new([pair]), count: 1 });
-            assert_eq!(store.on_range(&names, &range, Some(&body)).is_ok(), is_right);
-        }
-    }
 }

@@ -143,6 +143,13 @@ impl KnownChanges {
         Some(*revision)
     }
 
+    /// Whether replies show different changes of a key at one revision.
+    fn is_disputed(&self, key: Key, revision: i64) -> bool {
+        let Some(changes) = self.by_key.get(&key) else { return false };
+        let first = changes.partition_point(|(changed_at, _)| *changed_at < revision);
+        changes.get(first + 1).is_some_and(|(changed_at, _)| *changed_at == revision)
+    }
+
     /// The last known change of a key at or before `revision`, with its own revision.
     fn last_up_to(&self, key: Key, revision: i64) -> Option<(i64, Change)> {
         let changes = self.by_key.get(&key)?;
@@ -201,9 +208,11 @@ impl Conversion<'_> {
             (Request::Delete(range), ReplyBody::Deleted(count)) => {
                 self.delete(range, *count, revision);
             }
-            // Only the branch is converted. The comparisons are left out, and are not counted as a
-            // loss.
             (Request::Txn(txn), ReplyBody::Txn { succeeded: Some(succeeded), replies }) => {
+                // Only the branch is converted, and not the comparisons that chose it.
+                if !txn.compares.is_empty() || !succeeded {
+                    self.count_loss();
+                }
                 let branch = if *succeeded { &txn.then } else { &txn.otherwise };
                 self.branch(branch, replies, revision);
             }
@@ -313,20 +322,28 @@ impl Conversion<'_> {
 
     fn range(&mut self, range: &Range, found: &RangeReply, revision: i64) {
         // The request names a revision; 0 would ask for the current one. Such a read may rightly
-        // return old data, which would look stale on a register. It says nothing about the present,
-        // so leaving it out is no loss.
-        if range.revision > 0 {
+        // return old data, which would look stale on a register.
+        if range.revision > 0 || range.limit == COUNT_ONLY {
+            self.count_loss();
             return;
         }
         // The registers do not show that the keys were read together, or which keys were absent.
         let is_single_key = range.end == RangeEnd::Single;
-        if !is_single_key {
+        let is_counted_right = [UNRECORDED, found.pairs.len() as i64].contains(&found.count);
+        if !is_single_key
+            || !is_counted_right
+            || found.pairs.iter().any(|pair| pair.key != range.key)
+        {
             self.count_loss();
         }
         for pair in &found.pairs {
             // A pair from before the history has no write, so a read of it would look like a read
             // of a value that nobody wrote.
             if is_recorded(pair.modified) && pair.modified > self.changes.initial_revision {
+                // The revision stands for the value only if all replies agree on that value.
+                if self.changes.is_disputed(pair.key, pair.modified) {
+                    self.count_loss();
+                }
                 let value = self.written_at(pair.modified);
                 self.add_read(pair.key, value);
             } else {

@@ -8,10 +8,11 @@
 //! revisions 5 and 7 become writes of 5 and 7.
 //!
 //! The module `etcd` converts the revisions of etcd's store, and `versioned` the versions of a
-//! register.
+//! register. `timeouts` converts plain registers whose processes continue after a timeout.
 
 mod etcd;
 mod plain;
+pub(crate) mod timeouts;
 mod versioned;
 
 pub use plain::Registers;

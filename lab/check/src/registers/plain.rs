@@ -5,6 +5,7 @@
 //! first, with the revision or version of each write as its value.
 
 use crate::history::{History, ModelKind};
+use crate::verdict::{Edge, Exhausted, Limit, Verdict, Why};
 
 /// A history of plain registers that was derived from another history. A violation in it is a
 /// violation in the original.
@@ -23,6 +24,41 @@ pub struct Registers {
 }
 
 impl Registers {
+    /// Turns a verdict on these registers into a verdict on the original history. A violation
+    /// carries over. A level that holds does not, if the conversion lost information.
+    pub(crate) fn translate(&self, mut verdict: Verdict) -> Verdict {
+        if self.cut > 0 && verdict.decided() == Some(true) {
+            let progress = format!(
+                "it holds key by key, but {} operations are not judged as a whole, such as comparisons and reads of several keys",
+                self.cut
+            );
+            return Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress });
+        }
+        verdict.translate(&self.origin);
+        verdict
+    }
+
+    /// Like [`Registers::translate`], for the result of [`forked`](super::timeouts::forked). It
+    /// leaves out the markers, whose keys `original` does not have.
+    pub(crate) fn without_markers(&self, mut verdict: Verdict, original: &History) -> Verdict {
+        let is_marker =
+            |i: u32| self.history.operations[i as usize].key.0 as usize >= original.keys.len();
+        match &mut verdict {
+            Verdict::Holds(witness) => witness.order.retain(|&i| !is_marker(i)),
+            Verdict::Violated(evidence) => {
+                let origin = |i: u32| self.origin[i as usize];
+                evidence.cycle.retain(|edge| origin(edge.before) != origin(edge.after));
+                for Edge { after, why, .. } in &mut evidence.cycle {
+                    if is_marker(*after) {
+                        *why = Why::Session;
+                    }
+                }
+            }
+            Verdict::Unknown(_) => {}
+        }
+        self.translate(verdict)
+    }
+
     /// Registers with the keys, processes and clock of `history`, and no operations yet.
     pub(super) fn none_of(history: &History) -> Registers {
         let mut registers =

@@ -60,6 +60,7 @@ impl<'a> Converter<'a> {
     /// Indexes the writes first, because a read may come before the write that it saw.
     fn new(history: &'a History) -> Converter<'a> {
         let mut acknowledged = hashbrown::HashSet::default();
+        let mut repeated = 0;
         let mut written = hashbrown::HashSet::default();
         let mut untracked = hashbrown::HashSet::default();
         let mut unknown_writes: Map<(Key, Value), Vec<u32>> = Map::default();
@@ -69,7 +70,8 @@ impl<'a> Converter<'a> {
                     Call::Write(value) | Call::Cas { new: value, .. },
                     Outcome::Ok(Reply::Number(version)),
                 ) => {
-                    acknowledged.insert((operation.key, *version));
+                    // No two writes create the same version, which the values would not show.
+                    repeated += usize::from(!acknowledged.insert((operation.key, *version)));
                     written.insert((operation.key, *version, *value));
                 }
                 (Call::Write(value) | Call::Cas { new: value, .. }, Outcome::Unknown) => {
@@ -82,7 +84,7 @@ impl<'a> Converter<'a> {
                 _ => {}
             }
         }
-        let registers = Registers::none_of(history);
+        let registers = Registers { cut: repeated, ..Registers::none_of(history) };
         Converter {
             history,
             registers,

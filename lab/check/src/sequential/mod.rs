@@ -22,26 +22,35 @@
 //! 4. Guess that the writes follow a topological order of that graph, and verify the guess.
 //! 5. Search for an order with backtracking, within the budget (`search`). Only this step can take
 //!    exponential time.
+//!
+//! The order that a step finds is replayed through the model's specification.
 
+mod all_orders;
 mod execution;
 mod no_goods;
 mod search;
 mod waits;
 mod witness;
 
-use crate::brute;
+use crate::brute::OPERATIONS_MAX;
 use crate::budget::Budget;
 use crate::causal::order::{Readers, View};
 use crate::causal::saturate::{Ending, Rules};
 use crate::causal::violation::BadPattern;
 use crate::causal::{Analysis, convergence, holds, unfold, weak_causal};
 use crate::explain::shrink;
-use crate::history::{Clock, History};
+use crate::history::{Clock, History, ModelKind};
+use crate::model::specification::{Respects, confirm};
+use crate::model::{Register, Versioned};
 use crate::reads_from::{Op, ReadsFrom, Undecidable};
-use crate::verdict::{Evidence, Exhausted, Level, Limit, Verdict, Witness};
+use crate::registers::{Registers, timeouts};
+use crate::verdict::{Exhausted, Limit, Verdict, Witness};
 
 /// The name that reports give to the last step.
 const SEARCH_STEP: &str = "saturation, then search";
+
+/// The name that reports give to [`all_orders`].
+const ALL_ORDERS: &str = "all orders";
 
 /// A decision, with the name of the step that reached it.
 enum Judgement {
@@ -67,11 +76,47 @@ enum Judgement {
 pub fn check(history: &History, budget: &Budget) -> (Verdict, String) {
     let reads_from = match ReadsFrom::of(history) {
         Ok(reads_from) => reads_from,
-        Err(reason) => return check_without_reads_from(history, &reason),
+        Err(reason) => return check_without_reads_from(history, &reason, budget),
     };
-    let clock_ranks = ranks_by_invocation(history, &reads_from);
-    let (verdict, step) = match judge(&reads_from, clock_ranks.as_deref(), budget) {
-        Ok(Judgement::Order(order, step)) => (verdict_of_order(&reads_from, &order), step),
+    if let Some(forked) = timeouts::forked(history, &reads_from)
+        && let Ok(reads_from) = ReadsFrom::of(&forked.history)
+    {
+        let (verdict, step) = check_reads_from(&forked.history, &reads_from, budget);
+        return (confirmed(history, forked.without_markers(verdict, history)), step);
+    }
+    let (verdict, step) = check_reads_from(history, &reads_from, budget);
+    (confirmed(history, verdict), step)
+}
+
+/// Like [`check`], for a history that was converted to plain `registers`.
+pub(crate) fn check_converted(
+    history: &History,
+    registers: &Registers,
+    budget: &Budget,
+) -> (Verdict, String) {
+    let (verdict, step) = check(&registers.history, budget);
+    let verdict = confirmed(history, registers.translate(verdict));
+    // For the plain registers a version is only a value, so their order may ignore the versions.
+    if history.model == ModelKind::Versioned && verdict.decided().is_none() {
+        let verdict = all_orders::check(history, &Versioned { history }, budget);
+        return (confirmed(history, verdict), ALL_ORDERS.to_string());
+    }
+    (verdict, step)
+}
+
+fn confirmed(history: &History, verdict: Verdict) -> Verdict {
+    let all: Vec<u32> = (0..history.operations.len() as u32).collect();
+    confirm(history, &all, Respects::Sessions, verdict)
+}
+
+fn check_reads_from(
+    history: &History,
+    reads_from: &ReadsFrom,
+    budget: &Budget,
+) -> (Verdict, String) {
+    let clock_ranks = ranks_by_invocation(history, reads_from);
+    let (verdict, step) = match judge(reads_from, clock_ranks.as_deref(), budget) {
+        Ok(Judgement::Order(order, step)) => (verdict_of_order(reads_from, &order), step),
         Ok(Judgement::Violation(pattern, step)) => {
             // *Shrinking* makes the evidence short, by judging smaller and smaller parts of the
             // history. A part numbers its operations differently, so `clock_ranks` does not fit it.
@@ -80,7 +125,8 @@ pub fn check(history: &History, budget: &Budget) -> (Verdict, String) {
                 // A part that exhausts the budget proves nothing, like one that has an order.
                 _ => None,
             };
-            let evidence = shrink::evidence(&reads_from, history, pattern, &mut find_pattern);
+            let evidence =
+                shrink::evidence(reads_from, history, pattern, budget, &mut find_pattern);
             (Verdict::Violated(evidence), step)
         }
         // The report names the last step, even if an earlier one used up the budget.
@@ -111,10 +157,16 @@ fn verdict_of_order(reads_from: &ReadsFrom, order: &[Op]) -> Verdict {
 }
 
 /// The result for a history whose reads cannot be matched with writes, for example because a value
-/// was written twice. All five steps need that matching, so only brute force can still decide.
-fn check_without_reads_from(history: &History, reason: &Undecidable) -> (Verdict, String) {
-    if let Some(verdict) = try_all_orders(history) {
-        return (verdict, "all orders".to_string());
+/// was written twice. All five steps need that matching, so only a short exercise is decided.
+fn check_without_reads_from(
+    history: &History,
+    reason: &Undecidable,
+    budget: &Budget,
+) -> (Verdict, String) {
+    let is_short_exercise = history.is_exercise() && history.operations.len() <= OPERATIONS_MAX;
+    if is_short_exercise && history.model == ModelKind::Register {
+        let verdict = all_orders::check(history, &Register { initial: history.initial }, budget);
+        return (confirmed(history, verdict), ALL_ORDERS.to_string());
     }
     let limit = match reason {
         Undecidable::Ambiguous { .. } => Limit::AmbiguousReads,
@@ -123,28 +175,6 @@ fn check_without_reads_from(history: &History, reason: &Undecidable) -> (Verdict
     };
     let verdict = Verdict::Unknown(Exhausted { limit, progress: reason.words(history) });
     (verdict, "gradual consistency checking".to_string())
-}
-
-/// Decides a textbook's exercise by brute force. Such a history often writes a value twice, but is
-/// small. Returns `None` for a recorded history, which may have writes of unknown outcome. Brute
-/// force takes such a write to have happened if its value was read, and that does not follow if
-/// another write has the same value.
-fn try_all_orders(history: &History) -> Option<Verdict> {
-    if !history.is_exercise() {
-        return None;
-    }
-    // If brute force does not support this history, the caller reports an unknown verdict.
-    if brute::holds(history, Level::Sequential)? {
-        return Some(Verdict::holds());
-    }
-    // Brute force blames no operation in particular, so the evidence is the whole history. That is
-    // trivially `sufficient`: these operations alone violate the level.
-    Some(Verdict::Violated(Evidence {
-        operations: (0..history.operations.len() as u32).collect(),
-        reason: "every order of the operations was tried and none explains the reads".to_string(),
-        sufficient: true,
-        ..Evidence::default()
-    }))
 }
 
 /// For each operation a *rank*, a number that sorts like its time of invocation. Returns `None` if
@@ -237,8 +267,10 @@ fn no_order(reads_from: &ReadsFrom) -> BadPattern {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::brute;
     use crate::causal::order::Extra;
     use crate::generate::{Random, tiny};
+    use crate::verdict::Level;
 
     /// The search agrees with brute force even without saturation before it. So its *no-goods*, the
     /// combinations of write orders that it learns to avoid, exclude no valid order.

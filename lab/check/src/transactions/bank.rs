@@ -16,9 +16,10 @@
 
 use super::{ledger, reach};
 use crate::budget::Budget;
-use crate::history::{Call, Clock, History, NEVER, Time};
+use crate::history::{Call, Clock, History, NEVER};
 use crate::linearizable;
-use crate::model::{Model, bank_of};
+use crate::model::bank_of;
+use crate::model::specification::{Respects, confirm};
 use crate::verdict::{Exhausted, Level, Limit, Verdict, Witness};
 
 /// Serializability is searched only in histories of up to this many operations. Without real time
@@ -127,36 +128,8 @@ fn decide_despite_timeouts(history: &History, budget: &Budget<'_>) -> Option<(Ve
         return Some((Verdict::Violated(evidence), "ranges of balances".into()));
     }
     let order = ledger::linearize(history, budget)?;
-    // Replay the order, so that a mistake in `ledger` cannot make a wrong history pass.
-    if !is_linearization(history, &order) {
-        return None;
-    }
-    Some((Verdict::Holds(Witness { order }), "differences between reads, verified".into()))
-}
-
-/// Whether an order of positions has every successful operation, repeats none, respects real time,
-/// and explains every read.
-fn is_linearization(history: &History, order: &[u32]) -> bool {
-    // Reads with different totals have no linearization.
-    let Ok(bank) = bank_of(history) else { return false };
-    let mut balances = bank.initial();
-    let mut is_placed = vec![false; history.operations.len()];
-    let mut latest_invocation = Time::MIN;
-    for &position in order {
-        let operation = &history.operations[position as usize];
-        latest_invocation = latest_invocation.max(operation.invoked);
-        // An operation must not be placed after one that was invoked only after it had completed.
-        let is_too_late = operation.completed < latest_invocation;
-        if is_too_late || is_placed[position as usize] {
-            return false;
-        }
-        is_placed[position as usize] = true;
-        match bank.step(&balances, &operation.call, operation.reply()) {
-            Some(after) => balances = after,
-            None => return false,
-        }
-    }
-    // Only successful operations must be in the order. One that timed out may not have happened.
-    let mut operations = history.operations.iter().zip(is_placed);
-    operations.all(|(operation, is_placed)| is_placed || !operation.is_ok())
+    let all: Vec<u32> = (0..history.operations.len() as u32).collect();
+    let verdict = confirm(history, &all, Respects::RealTime, Verdict::Holds(Witness { order }));
+    verdict.decided()?;
+    Some((verdict, "differences between reads, verified".into()))
 }

@@ -35,6 +35,10 @@ const EXPLAINED_OPERATIONS_MAX: usize = 20_000_000;
 /// evidence.
 const PIECE_STEPS_MAX: u64 = 100_000;
 
+/// The attempts for each trial with a piece. Each attempt may make trials of its own, so their
+/// numbers multiply.
+const PIECE_EXPLANATIONS_MAX: usize = 64;
+
 /// The result for one level. Transactions are named by their positions in the history.
 pub(super) enum Outcome {
     /// An order that satisfies the level. It is empty for read committed, read atomic and causal
@@ -48,28 +52,37 @@ pub(super) enum Outcome {
 /// Whether a piece, or another small history, certainly violates a level. It is false if the
 /// verdict is unknown, because callers take `true` as a proof.
 /// Snapshot isolation is judged in its plain form, without the order within a process.
-pub(super) fn violates(history: &History, level: Level) -> bool {
-    violates_with(history, level, Snapshots::AnyAge)
+pub(super) fn violates(history: &History, level: Level, budget: &Budget<'_>) -> bool {
+    violates_with(history, level, Snapshots::AnyAge, budget)
 }
 
 /// Like [`violates`]. `snapshots` says whether a snapshot must contain the earlier transactions of
 /// its process.
-pub(super) fn violates_with(history: &History, level: Level, snapshots: Snapshots) -> bool {
-    is_violated(history, level, snapshots, Some(violates_without_time))
+pub(super) fn violates_with(
+    history: &History,
+    level: Level,
+    snapshots: Snapshots,
+    budget: &Budget<'_>,
+) -> bool {
+    is_violated(history, level, snapshots, budget, Some(violates_without_time))
 }
 
 /// Like [`violates`], but the search never assumes real time. `timely` judges its pieces with this.
 /// A piece can be as large as its history, so assuming real time again could recurse without end.
-fn violates_without_time(history: &History, level: Level) -> bool {
-    is_violated(history, level, Snapshots::AnyAge, None)
+fn violates_without_time(history: &History, level: Level, budget: &Budget<'_>) -> bool {
+    is_violated(history, level, Snapshots::AnyAge, budget, None)
 }
 
 fn is_violated(
     history: &History,
     level: Level,
     snapshots: Snapshots,
+    budget: &Budget<'_>,
     piece_check: Option<PieceCheck>,
 ) -> bool {
+    if budget.has_expired() {
+        return false;
+    }
     let facts = match facts_of(history, &ChosenWriters::default()) {
         Ok(facts) => Facts { snapshots, ..facts },
         // No write explains some read, which violates every level.
@@ -81,9 +94,10 @@ fn is_violated(
     if facts.unrepeatable_read_at(level).is_some() {
         return true;
     }
-    let budget = Budget { steps_max: PIECE_STEPS_MAX, ..Budget::default() };
-    let outcome = Explorer::new(history, level, &budget, piece_check).judge(&facts);
-    matches!(outcome, Outcome::Violated(_))
+    let budget = Budget { steps_max: PIECE_STEPS_MAX, ..*budget };
+    let mut explorer = Explorer::new(history, level, &budget, piece_check);
+    explorer.attempts_left = explorer.attempts_left.min(PIECE_EXPLANATIONS_MAX);
+    matches!(explorer.judge(&facts), Outcome::Violated(_))
 }
 
 /// Judges a level. A *chosen* writer is one that the backtracking has fixed for an ambiguous read.
@@ -177,6 +191,10 @@ impl<'a, 'b> Explorer<'a, 'b> {
         // This includes the writer that the facts assumed. It has failed once, but the fault may
         // lie with another ambiguous read, which the recursion varies once this one is chosen.
         for &writer in &ambiguous.writers {
+            if let Some(limit) = self.budget.over(0, 0) {
+                let progress = "not all writers of a repeated value were tried".into();
+                return Outcome::Unknown(Exhausted { limit, progress });
+            }
             if self.attempts_left == 0 {
                 let progress = "a value that was read was written more than once, and there are \
                                 too many explanations"

@@ -321,7 +321,7 @@ impl<'a> Extractor<'a> {
         reader: u32,
         key: u32,
         list: &'a [Value],
-    ) -> Result<&'a [Value], Contradiction> {
+    ) -> Result<&'a [Value], FactsError> {
         let appended = self.own[key as usize].writes as usize;
         // Spare the lookup of each element if none can be the reader's. `appended` counts only the
         // appends before this read. `last_appender` covers the later ones too, which a wrong read
@@ -333,12 +333,17 @@ impl<'a> Extractor<'a> {
         let is_own =
             |value: Value| self.index.writes_of(key, value).any(|write| write.writer == reader);
         // Count in the whole list: appends of others may have come after the reader's.
-        let seen = list.iter().filter(|&&value| is_own(value)).count();
+        let mut seen = 0;
+        for &element in list.iter().filter(|&&element| is_own(element)) {
+            // This fails if another transaction has appended the same element.
+            self.append_of(reader, key, element)?;
+            seen += 1;
+        }
         if seen != appended {
             // With too few, the reader missed its own append. With too many, it saw one that it had
             // not made yet.
             let anomaly = if seen < appended { Anomaly::Internal } else { Anomaly::FutureRead };
-            return Err(Contradiction::new(anomaly, &[reader], key));
+            return Err(Contradiction::new(anomaly, &[reader], key).into());
         }
         // An own append that is followed by another transaction's stays in the list. The reader
         // then both precedes and follows that transaction, which the levels report as a cycle.

@@ -18,7 +18,7 @@
 //! few of them, so it extends each prefix with the allowance 0 first, then with 1, and so on.
 //!
 //! Stage 2 is exponential, so a branch is cut as soon as it contradicts real time, or leaves more
-//! residuals than stage 3 could remove. Operations are named by their positions in the history.
+//! residuals than stage 3 could remove.
 
 use std::rc::Rc;
 

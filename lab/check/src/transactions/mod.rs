@@ -63,6 +63,7 @@ use crate::budget::Budget;
 use crate::explain::sentence;
 pub use crate::history::is_transactional;
 use crate::history::{Clock, History};
+use crate::model::specification::{Respects, confirm};
 use crate::verdict::{Edge, Evidence, Exhausted, Level, Limit, Verdict, Witness};
 
 pub use anomaly::Anomaly;
@@ -149,20 +150,34 @@ impl<'a, 'b> Judge<'a, 'b> {
         // One anomaly often violates several levels, and a piece is judged much faster than the
         // whole history. `violates` knows only plain snapshot isolation. That suffices, because
         // `session_snapshot_isolation` judges only one level, and so has no earlier pieces.
-        if let Some(known) = self.pieces.iter().find(|piece| violates(&piece.history, level)) {
+        if let Some(known) =
+            self.pieces.iter().find(|piece| violates(&piece.history, level, &self.budget))
+        {
             // `origin` has the positions of the piece's transactions in the history. A new piece is
             // built from them, because this level may need fewer, and the known piece is kept.
             let piece = Piece::of(self.history, &known.origin);
             return Verdict::Violated(self.evidence_of_piece(piece, level));
         }
         match explore(self.history, facts, level, &self.budget) {
-            Outcome::Holds(order) => Verdict::Holds(Witness { order }),
+            Outcome::Holds(order) => self.confirmed(level, Verdict::Holds(Witness { order })),
             Outcome::Unknown(exhausted) => Verdict::Unknown(exhausted),
             Outcome::Violated(positions) => {
                 let piece = Piece::of(self.history, &positions);
                 Verdict::Violated(self.evidence_of_piece(piece, level))
             }
         }
+    }
+
+    /// Replays the order of a level at which transactions appear to run one after another.
+    fn confirmed(&self, level: Level, verdict: Verdict) -> Verdict {
+        let respects = match level {
+            Level::Linearizable => Respects::RealTime,
+            Level::Sequential => Respects::Sessions,
+            Level::Serializable => Respects::Nothing,
+            _ => return verdict,
+        };
+        let all: Vec<u32> = (0..self.history.operations.len() as u32).collect();
+        confirm(self.history, &all, respects, verdict)
     }
 
     /// The evidence for a *contradiction*: reads of one key that are wrong without any cycle, such
@@ -179,7 +194,8 @@ impl<'a, 'b> Judge<'a, 'b> {
     fn evidence_of_piece(&mut self, piece: Piece, level: Level) -> Evidence {
         // The default is never used: without facts, `level` returns before it builds a piece.
         let snapshots = self.facts.as_ref().map_or(Snapshots::AnyAge, |facts| facts.snapshots);
-        let mut violates_level = |part: &History| violates_with(part, level, snapshots);
+        let mut violates_level =
+            |part: &History| violates_with(part, level, snapshots, &self.budget);
         // The violation is proved already, but the piece may not show it alone, or not within the
         // small budget of `violates_with`. A reduction could then not tell which transactions are
         // needed, so the piece is reported as it is.
@@ -219,7 +235,7 @@ impl<'a, 'b> Judge<'a, 'b> {
         if let Some(found) = facts.unrepeatable_read_at(level) {
             return Some((self.describe_in_whole(piece, found), Vec::new()));
         }
-        telling_cycle::describe(piece, self.history, &facts, level)
+        telling_cycle::describe(piece, self.history, &facts, level, &self.budget)
     }
 
     /// Describes a contradiction within a piece by the operations of the whole history, because a

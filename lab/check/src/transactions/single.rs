@@ -14,6 +14,7 @@ use std::time::Duration;
 use super::{ALGORITHM, Judge, uncommitted};
 use crate::budget::Budget;
 use crate::evidence::without_success;
+use crate::explain;
 use crate::guarantees::finding::GuaranteeFinding;
 use crate::history::{Access, AccessKind, Call, History, ModelKind, Outcome, Reply};
 use crate::verdict::{Finding, Level, Report, Verdict};
@@ -49,7 +50,21 @@ pub(crate) fn judge(
         checked.algorithm = ALGORITHM.into();
         checked.elapsed = elapsed;
     }
+    findings.extend(causal(history, report));
     (findings, uncommitted::judge(&transactions, report, budget))
+}
+
+/// The finding on causal consistency, if it differs from that on the registers. For transactions
+/// this level needs one order of the writes, which for registers is causal convergence.
+fn causal(history: &History, report: &Report) -> Option<Finding> {
+    let mut finding = report.finding(Level::CausalConvergence)?.clone();
+    if finding.verdict.decided() == report.decided(Level::Causal) {
+        return None;
+    }
+    if let Verdict::Violated(evidence) = &mut finding.verdict {
+        evidence.reason = explain::headline(history, Level::CausalConvergence, evidence);
+    }
+    Some(Finding { level: Level::Causal, ..finding })
 }
 
 /// The verdict on all levels and the name of its algorithm, if no check is needed.

@@ -13,8 +13,7 @@
 //!
 //! A *piece* is the few transactions of the violation, as a history of their own. A *step* of a
 //! cycle says why one transaction precedes another. In an *anti-dependency* (`Why::Overwrites`),
-//! the first read a key and missed the second's write of it. A *session* is the sequence of one
-//! process's transactions.
+//! the first read a key and missed the second's write of it.
 
 use std::cell::OnceCell;
 
@@ -24,6 +23,7 @@ use super::facts::Facts;
 use super::piece::Piece;
 use super::relations::Relations;
 use super::words;
+use crate::budget::Budget;
 use crate::history::{Access, AccessKind, History, Time};
 use crate::verdict::{Edge, Level, Why};
 
@@ -75,6 +75,7 @@ pub(super) fn describe(
     whole: &History,
     facts: &Facts,
     level: Level,
+    budget: &Budget<'_>,
 ) -> Option<(String, Vec<Edge>)> {
     if facts.len() > TRANSACTIONS_MAX {
         return None;
@@ -84,6 +85,7 @@ pub(super) fn describe(
         history: &piece.history,
         facts,
         level,
+        budget,
         committed: &committed,
         steps_left: ALL_STEPS_MAX,
         violates_read_committed: OnceCell::new(),
@@ -152,6 +154,7 @@ struct Finder<'a> {
     history: &'a History,
     facts: &'a Facts,
     level: Level,
+    budget: &'a Budget<'a>,
     /// For each operation of the piece, the result of [`committed_by`].
     committed: &'a [Time],
     /// What is left of `ALL_STEPS_MAX`. These are units of work, not the steps of a cycle.
@@ -331,7 +334,8 @@ impl Finder<'_> {
         };
         // The piece violates `self.level`, and with it every stronger level. So a check is needed
         // only if the claimed level does not imply `self.level`.
-        claimed.implies(self.level) || *is_violated.get_or_init(|| violates(self.history, claimed))
+        claimed.implies(self.level)
+            || *is_violated.get_or_init(|| violates(self.history, claimed, self.budget))
     }
 }
 

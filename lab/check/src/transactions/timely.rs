@@ -42,7 +42,7 @@ const TRY_BUDGET_DIVISOR: u64 = 16;
 const STRICT_BUDGET_DIVISOR: u64 = 4;
 
 /// Says whether a small history certainly violates a level. It must not assume real time itself.
-pub(super) type PieceCheck = fn(&History, Level) -> bool;
+pub(super) type PieceCheck = fn(&History, Level, &Budget<'_>) -> bool;
 
 /// Looks for an order that satisfies a level, with real time where that is required or helps.
 /// `piece_check` judges the transactions of a contradiction by themselves. Without it, real time is
@@ -92,7 +92,7 @@ pub(super) fn find(
         // their own, a *piece*. The piece needs the writers that they read from, or their reads
         // would be erased from it.
         let piece = Piece::of(history, &with_sources(facts, transactions.clone()));
-        if violates(&piece.history, level) {
+        if violates(&piece.history, level, budget) {
             return SearchOutcome::Contradiction(transactions);
         }
         // The assumption may be to blame, so the next try does without it for these transactions.

@@ -14,9 +14,8 @@
 //! y=1. Read committed holds. Under read atomic R saw W2, so the y=1 that it read must be newer
 //! than y=2. That edge W2→W1 closes a cycle with W1→W2.
 //!
-//! A *session* is the sequence of one process's transactions. A transaction's *causal past* is all
-//! that leads to it through sessions and reads. A *list* is a key to which values are appended, so
-//! each read of it returns a prefix of its final content.
+//! A transaction's *causal past* is all that leads to it through sessions and reads. A *list* is a
+//! key to which values are appended, so each read of it returns a prefix of its final content.
 //!
 //! The `Facts` number the transactions, and give for each read the writer `from` of its value. For
 //! a list, that is only the writer of the last element. The nodes of the graph are the numbers of

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 
 use hashbrown::HashMap;
 
-use crate::etcd::{Change, RangeEnd, ReplyBody, Request, TxnOp};
+use crate::etcd::{Change, Put, RangeEnd, ReplyBody, Request, TxnOp};
 use crate::history::{Call, History, Key, Operation, Outcome, Reply, Time};
 use crate::verdict::{Evidence, Verdict};
 
@@ -40,6 +40,8 @@ struct Lease {
     renewals: Vec<u32>,
     /// The positions of the revocations that may have taken effect.
     revocations: Vec<u32>,
+    /// The positions of the requests that were refused because the lease was missing.
+    refusals: Vec<u32>,
 }
 
 /// The deletion of a key that only the end of its lease can explain.
@@ -58,6 +60,9 @@ pub(super) fn check(history: &History) -> Verdict {
     let deletions = deletions_by_lease(history);
     for (id, lease) in leases(history) {
         if let Some(evidence) = renewed_after_revocation(history, id, &lease) {
+            return Verdict::Violated(evidence);
+        }
+        if let Some(evidence) = refused_early(history, id, &lease) {
             return Verdict::Violated(evidence);
         }
         for (_, &deletion) in deletions.range((id, i64::MIN)..=(id, i64::MAX)) {
@@ -91,9 +96,16 @@ fn leases(history: &History) -> BTreeMap<i64, Lease> {
         let Call::Etcd(request) = &operation.call else { continue };
         // Grants and revocations excuse the store, so they count whenever they may have taken
         // effect: a revocation explains an early end, and a new grant a renewal after the end.
-        // Renewals bind the store, so they count only if they succeeded. A revocation also counts
-        // if it was refused, which can only hide a violation.
+        // Renewals bind the store, so they count only if they succeeded.
+        let is_refused = operation.is_ok() && !succeeded(operation);
         match **request {
+            Request::Put(Put { lease: id, .. })
+            | Request::LeaseKeepAlive { id }
+            | Request::LeaseRevoke { id }
+                if is_refused =>
+            {
+                leases.entry(id).or_default().refusals.push(position);
+            }
             Request::LeaseGrant { id, ttl } if succeeded(operation) => {
                 let lease = leases.entry(id).or_default();
                 lease.grants.push((position, ttl));
@@ -143,10 +155,34 @@ fn renewed_after_revocation(history: &History, id: i64, lease: &Lease) -> Option
     })
 }
 
+/// Evidence of a request that missed the lease after its grant, and before it can have expired.
+fn refused_early(history: &History, id: i64, lease: &Lease) -> Option<Evidence> {
+    // With several grants of the ID, it is not certain whose time to live applies.
+    let [(grant, ttl @ 1..)] = lease.grants[..] else { return None };
+    let at = |position: u32| &history.operations[position as usize];
+    for &refusal in lease.refusals.iter().filter(|&&refusal| at(grant).precedes(at(refusal))) {
+        let may_be_revoked =
+            lease.revocations.iter().any(|&other| !at(refusal).precedes(at(other)));
+        let renewal = *lease.renewals.iter().rfind(|&&other| at(other).precedes(at(refusal)))?;
+        let end = at(renewal).invoked.saturating_add(ttl.saturating_mul(NANOSECONDS_PER_SECOND));
+        if !may_be_revoked && at(refusal).completed < end {
+            let early = end.saturating_sub(at(refusal).completed);
+            let reason =
+                format!("lease {id} was reported as missing {early} ns before it can have expired");
+            return Some(Evidence {
+                operations: vec![renewal, refusal],
+                reason,
+                ..Evidence::default()
+            });
+        }
+    }
+    None
+}
+
 /// Evidence that `deletion` was seen before the lease can have expired.
 fn ended_early(history: &History, id: i64, lease: &Lease, deletion: Deletion) -> Option<Evidence> {
-    // A revocation may end a lease at any time. This is conservative: even a revocation that was
-    // refused, or that came after the deletion, turns the check off for this ID.
+    // A revocation may end a lease at any time. This is conservative: even a revocation that came
+    // after the deletion turns the check off for this ID.
     if !lease.revocations.is_empty() {
         return None;
     }

@@ -5,33 +5,25 @@
 //! attached to it are deleted.
 //!
 //! The first six of the nine watch guarantees are from etcd's "API guarantees", and the other three
-//! from its robustness suite:
-//!
-//! - `ordered`: events come in the order of their revisions.
-//! - `unique`: no change is delivered twice.
-//! - `atomic`: the events of one revision come in one response.
-//! - `reliable`: no change between the first and the last event is missing.
-//! - `resumable`: a stream that starts at a revision begins with the first change from there on.
-//! - `bookmarkable`: a progress notification comes after all changes up to its revision.
-//! - `filter`: every event is about a watched key, and none is older than the requested start.
-//! - `previous`: an event has the right previous value, if the watch asked for that.
-//! - `created`: the event of a put says "created" exactly if the key did not exist.
-//!
-//! The modules divide the work as follows:
+//! from its robustness suite. [`Guarantee`](crate::guarantees::Guarantee) defines each.
 //!
 //! - `record` collects every change that any stream or reply reported.
-//! - `streams` checks each stream by itself, and against that record. A missing event is only
-//!   detected if its change was recorded elsewhere, so "holds" is relative to the record.
+//! - `streams` checks each stream by itself, and against that record. This can refute a guarantee
+//!   even if the history is incomplete, or its replies are wrong too.
+//! - `log` confirms a guarantee, by comparing the streams with the log of the replayed store.
 //! - `leases` checks that no lease ends early, and that none is renewed after it was revoked.
 
 mod leases;
+mod log;
 mod record;
 mod streams;
 
 use self::record::Record;
-use crate::history::History;
+use crate::budget::Budget;
+use crate::etcd::{DeleteRange, RangeEnd, Request, TxnOp};
+use crate::history::{Call, Datum, History, Outcome};
 pub use crate::verdict::WatchFinding;
-use crate::verdict::{Evidence, Verdict};
+use crate::verdict::{Evidence, Exhausted, Limit, Verdict};
 
 /// The guarantees' names, in the order of the findings. The function of the same name in `streams`
 /// states each guarantee. If leases were recorded, a finding on `lease-timing` follows these.
@@ -50,6 +42,10 @@ pub const GUARANTEES: [&str; 9] = [
 /// A finding on each of [`GUARANTEES`] if the history has watch streams, and one on `lease-timing`
 /// if it has a request for a lease.
 pub fn check(history: &History) -> Vec<WatchFinding> {
+    check_within(history, &Budget::default())
+}
+
+pub(crate) fn check_within(history: &History, budget: &Budget<'_>) -> Vec<WatchFinding> {
     let mut findings = Vec::new();
     if !history.watches.is_empty() {
         let record = Record::of(history);
@@ -57,12 +53,72 @@ pub fn check(history: &History) -> Vec<WatchFinding> {
             let verdict = judge_streams(history, &record, guarantee);
             findings.push(WatchFinding { guarantee, verdict });
         }
+        // A history of streams alone has no log, which the report says.
+        if !history.operations.is_empty() {
+            confirm_by_log(history, &record, &mut findings, budget);
+        }
+        withhold_for_double_changes(history, &mut findings);
     }
     // This does not depend on watches: replies alone can show a renewal after a revocation.
     if history.operations.iter().any(leases::is_grant) {
         findings.push(WatchFinding { guarantee: "lease-timing", verdict: leases::check(history) });
     }
     findings
+}
+
+/// etcd refuses a transaction that puts a key and deletes it, except if the deleted range has no
+/// end. The key then has two events in one revision, which these guarantees cannot judge.
+fn withhold_for_double_changes(history: &History, findings: &mut [WatchFinding]) {
+    let is_affected = |finding: &&mut WatchFinding| {
+        ["unique", "reliable", "previous", "created"].contains(&finding.guarantee)
+            && finding.verdict.decided() == Some(false)
+    };
+    for finding in findings.iter_mut().filter(is_affected) {
+        let Some(line) = line_of_double_change(history) else { return };
+        let progress = format!("the transaction in line {line} may put a key and delete it");
+        finding.verdict = Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress });
+    }
+}
+
+fn line_of_double_change(history: &History) -> Option<u32> {
+    let name = |key| match history.key(key) {
+        Datum::Text(text) => &text[..],
+        _ => "",
+    };
+    let changes_twice = |steps: &[TxnOp]| {
+        let is_put_from = |first| {
+            steps.iter().any(|step| matches!(step, TxnOp::Put(put) if name(put.key) >= name(first)))
+        };
+        steps.iter().any(|step| {
+            matches!(step, TxnOp::Delete(DeleteRange { key, end: RangeEnd::Open }) if is_put_from(*key))
+        })
+    };
+    let operation = history.operations.iter().find(|operation| {
+        let Call::Etcd(request) = &operation.call else { return false };
+        let Request::Txn(txn) = &**request else { return false };
+        operation.outcome != Outcome::Failed
+            && (changes_twice(&txn.then) || changes_twice(&txn.otherwise))
+    });
+    operation.map(|operation| operation.line)
+}
+
+/// Judges the guarantees that need the store's log, unless the record has refuted them.
+fn confirm_by_log(
+    history: &History,
+    record: &Record<'_>,
+    findings: &mut [WatchFinding],
+    budget: &Budget<'_>,
+) {
+    let is_open = |finding: &&mut WatchFinding| {
+        log::GUARANTEES.contains(&finding.guarantee) && finding.verdict.decided() == Some(true)
+    };
+    let open: Vec<&mut WatchFinding> = findings.iter_mut().filter(is_open).collect();
+    let guarantees: Vec<&str> = open.iter().map(|finding| finding.guarantee).collect();
+    for (finding, verdict) in open.into_iter().zip(log::check(history, record, &guarantees, budget))
+    {
+        // The order of the replay is no proof of a guarantee.
+        finding.verdict = if verdict.decided() == Some(true) { Verdict::holds() } else { verdict };
+    }
 }
 
 /// The verdict on one guarantee. It names the first stream that violates it.

@@ -15,6 +15,8 @@ use hashbrown::{HashMap, HashSet};
 
 use crate::etcd::*;
 use crate::history::{Call, Datum, History, Key, Operation, Outcome, Reply as AnyReply};
+use crate::linearizable::revisions;
+use crate::model::store::Origin;
 
 /// The known changes of the store.
 pub(super) struct Record<'a> {
@@ -33,9 +35,8 @@ pub(super) struct Record<'a> {
     coverage: Vec<(&'a WatchStream, RangeInclusive<i64>)>,
     /// A sentence about the first change of which two reports disagree.
     pub(super) conflict: Option<String>,
-    /// Whether a compaction may have taken effect. It discards old values, so an event may then
-    /// lack its previous value.
-    pub(super) may_be_compacted: bool,
+    /// The highest revision at which the store may have been compacted; 0 if it was not.
+    pub(super) compacted_max: i64,
 }
 
 /// The events of a stream, in the order of their delivery.
@@ -53,7 +54,12 @@ impl<'a> Record<'a> {
             complete: HashSet::default(),
             coverage: Vec::new(),
             conflict: None,
-            may_be_compacted: false,
+            compacted_max: match revisions::origin(history) {
+                // A history of streams alone does not show the compactions.
+                Origin::Fresh if history.operations.is_empty() => i64::MAX,
+                Origin::Fresh => 0,
+                Origin::Unknown(revision) => revision,
+            },
         };
         for event in history.watches.iter().flat_map(events) {
             record.note(event.revision, event.key, event.change);
@@ -93,8 +99,11 @@ impl<'a> Record<'a> {
     /// Notes what a request certainly changed, according to its reply.
     fn note_operation(&mut self, operation: &Operation) {
         let Call::Etcd(request) = &operation.call else { return };
-        if matches!(**request, Request::Compact { .. }) && operation.outcome != Outcome::Failed {
-            self.may_be_compacted = true;
+        if let Request::Compact { revision } = **request
+            && operation.outcome != Outcome::Failed
+            && !matches!(operation.reply(), Some(AnyReply::Etcd(reply)) if reply.body.is_refusal())
+        {
+            self.compacted_max = self.compacted_max.max(revision);
         }
         let Some(AnyReply::Etcd(reply)) = operation.reply() else { return };
         let revision = reply.revision;

@@ -51,6 +51,14 @@ fn requested_start(stream: &WatchStream) -> Option<i64> {
 /// Events come in the order of their revisions. Otherwise a cache would end with an old value.
 fn ordered(stream: &WatchStream) -> Option<String> {
     let mut last = 0;
+    for response in &stream.responses {
+        if let Some(event) = response.events.last()
+            && (1..event.revision).contains(&response.revision)
+        {
+            let (header, revision) = (response.revision, event.revision);
+            return Some(format!("a response at revision {header} has an event of {revision}"));
+        }
+    }
     for event in events(stream) {
         // Equal revisions are in order: all changes of one request share a revision.
         if event.revision < last {
@@ -121,6 +129,10 @@ fn resumable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
     // A stream "from now on" has no known start, and one without events may just have broken early.
     // Neither can be judged.
     let start = requested_start(stream)?;
+    let is_cancelled = stream.responses.iter().any(|response| response.error.contains("compacted"));
+    if is_cancelled && start >= record.compacted_max {
+        return Some(format!("it was cancelled as compacted, but revision {start} was not"));
+    }
     let first = events(stream).next()?.revision;
     // Nothing was delivered before the first event, so every watched change there is missing.
     let (revision, key) = record.first_missing(stream, start..=first - 1, |_, _| false)?;
@@ -135,6 +147,8 @@ fn resumable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
 fn bookmarkable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
     // The highest revision of a notification so far; 0 before the first.
     let mut promised = 0;
+    // The highest revision of an event or a notification so far.
+    let mut reached = 0;
     let mut delivered: HashSet<(i64, Key)> = HashSet::new();
     // The first revision that the stream must cover. If it started "from now on", only its first
     // event or notification shows when that was.
@@ -147,12 +161,18 @@ fn bookmarkable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
                 ));
             }
             delivered.insert((revision, key));
+            reached = reached.max(revision);
             start.get_or_insert(revision);
         }
-        if response.kind != ResponseKind::Progress {
+        let progress = response.revision;
+        // A notification whose revision was not recorded promises nothing.
+        if response.kind != ResponseKind::Progress || progress <= 0 {
             continue;
         }
-        let progress = response.revision;
+        if progress < reached {
+            return Some(format!("progress {progress} was notified after revision {reached}"));
+        }
+        reached = progress;
         // If a stream "from now on" has had no event yet, it may have started after all changes up
         // to `progress`. So it owes only the later ones.
         let start = *start.get_or_insert(progress + 1);
@@ -165,8 +185,7 @@ fn bookmarkable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
                 "progress {progress} was notified before the change of {name} at {revision} had come"
             ));
         }
-        // A notification with a lower revision does not withdraw an earlier promise.
-        promised = promised.max(progress);
+        promised = progress;
     }
     None
 }
@@ -208,7 +227,7 @@ fn wrong_previous(event: &WatchEvent, record: &Record<'_>) -> Option<String> {
         // put it has two excuses: a compaction, which discards old values, may have removed the
         // pair, or a gap may hide a deletion.
         let must_have_one = matches!(last_change, Change::Put(_))
-            && !record.may_be_compacted
+            && revision > record.compacted_max
             && !record.may_lack_change(event.key, changed_at, revision);
         if !must_have_one {
             return None;

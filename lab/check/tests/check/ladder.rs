@@ -189,8 +189,8 @@ fn a_change_without_a_version_explains_a_read() {
         {:process 0 :type :ok :f :delete :value [nil nil]}";
     let write = "{:process 0 :type :invoke :f :write :value [nil 6]}
         {:process 0 :type :ok :f :write :value [nil 6]}";
-    assert_eq!(causal(delete, "[0 nil]"), None);
-    assert_eq!(causal(write, "[2 6]"), None);
+    assert_eq!(causal(delete, "[0 nil]"), Some(true));
+    assert_eq!(causal(write, "[2 6]"), Some(true));
     assert_eq!(causal(&delete.replace(":ok", ":fail"), "[0 nil]"), Some(false));
 }
 
@@ -209,7 +209,7 @@ fn a_compare_and_set_reveals_the_version_of_a_write() {
     };
     assert_eq!(causal(&[]), Some(false));
     assert_eq!(causal(&[2]), Some(true));
-    assert_eq!(causal(&[2, 3]), None);
+    assert_eq!(causal(&[2, 3]), Some(true));
 }
 
 /// A process that sees half of an unanswered transaction of etcd does not pass as causal.
@@ -349,4 +349,70 @@ fn a_fault_that_caused_a_backjump_is_still_repaired() {
 {"process":15,"f":"txn","value":[["r","k12",13]],"start":30,"end":31}
 "#;
     assert_eq!(holds(&reports(text, "backjump")[0], Level::Serializable), Some(false));
+}
+
+/// A `result` that no model compares is refused, and an unknown field and a missing one are named.
+#[test]
+fn what_is_not_compared_is_named() {
+    let read =
+        |text: &str| synod_check::formats::Reader::default().read_all(text.as_bytes(), "test");
+    let error = read(r#"{"process":0,"start":0,"end":1,"f":"read","result":4}"#).unwrap_err();
+    assert!(error.expected.contains(r#"no such "result" for read"#), "{error}");
+
+    let put =
+        r#"{"process":0,"start":0,"end":1,"request":{"put":{"key":"a"}},"reply":{"revision":2}}"#;
+    for (count, is_right) in [(1, true), (2, false)] {
+        let list = r#""request":{"range":{"key":"a","end":"z","count_only":true}}"#;
+        let text = format!(
+            r#"{put} {{"process":0,"start":2,"end":3,{list},"reply":{{"revision":2,"count":{count}}}}}"#
+        );
+        let recording = read(&text).unwrap().remove(0);
+        let report = synod_check::assessment::Assessment::of(&recording, &Budget::default()).report;
+        assert_eq!(holds(&report, Level::Linearizable), Some(is_right));
+        let warnings: Vec<&str> =
+            report.warnings.iter().map(|warning| &warning.message[..]).collect();
+        assert!(
+            warnings[0].contains("count_only") && warnings[1].ends_with("pairs"),
+            "{warnings:?}"
+        );
+    }
+}
+
+/// Eventual consistency is unknown if no read comes after the writes of its key.
+#[test]
+fn nothing_to_compare_is_not_eventual_consistency() {
+    for (last_write, expected) in [("[6,7]", Some(true)), ("[6,30]", None)] {
+        let text = format!(
+            "P1: w(x,1)[0,1] w(x,2)[2,3] w(x,3){last_write}; P2: r(x,1)[4,5] r(x,3)[10,11]"
+        );
+        assert_eq!(holds(&reports(&text, "eventual")[0], Level::Eventual), expected);
+    }
+}
+
+/// The cycle of two processes that miss each other's overwrite has their four last operations.
+#[test]
+fn an_explanation_begins_with_the_cycle() {
+    let report =
+        reports("P1: w(a,1) w(a,2) r(b,1); P2: w(b,1) w(b,2) r(a,1)", "overwritten").remove(0);
+    let verdict = &report.finding(Level::Sequential).unwrap().verdict;
+    let synod_check::verdict::Verdict::Violated(evidence) = verdict else { panic!("{verdict:?}") };
+    let (cycle, reasons) = evidence.cycle_and_reasons();
+    assert_eq!(cycle.len(), 4, "{evidence:?}");
+    let mut edges = cycle.iter().chain(&reasons);
+    assert!(edges.all(|edge| edge.why != synod_check::verdict::Why::WriteOrder), "{evidence:?}");
+}
+
+/// After its deadline, a check tries no further writer for a repeated value.
+#[test]
+fn the_deadline_stops_the_choice_of_writers() {
+    let text = r#"{"process":0,"f":"txn","value":[["w","x",1]],"start":0,"end":1}
+        {"process":0,"f":"txn","value":[["w","x",1]],"start":2,"end":3}
+        {"process":0,"f":"txn","value":[["w","x",2],["w","y",2]],"start":4,"end":5}
+        {"process":0,"f":"txn","value":[["r","x",1]],"start":6,"end":7}"#;
+    let history = read_all(text.as_bytes(), "repeated", &Options::default()).unwrap().remove(0);
+    let expired = Budget { deadline: Some(std::time::Duration::ZERO), ..Budget::default() };
+    for (budget, expected) in [(Budget::default(), Some(false)), (expired, None)] {
+        let verdict = synod_check::transactions::Judge::new(&history, &budget).level(Level::Causal);
+        assert_eq!(verdict.decided(), expected);
+    }
 }

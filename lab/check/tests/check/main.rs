@@ -3,12 +3,11 @@
 //!
 //! Each module has one topic, and says what it proves. `common` has the helpers that they share.
 
-mod against_brute_force;
 mod against_plain_patterns;
-mod agreement;
 mod cases;
 mod causal_oracles;
 mod common;
+mod definitions;
 mod histories;
 mod imports;
 mod ladder;

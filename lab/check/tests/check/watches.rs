@@ -187,6 +187,11 @@ fn lease_timing() {
 {"process":0,"start":4,"end":5,"request":{"keep_alive":{"id":7}},"reply":{"revision":1}}
 "#;
     assert_eq!(broken(renewed), ["lease-timing"]);
+    let missed = renewed.replace(
+        r#""lease_revoke":{"id":7}},"reply":{"revision":1"#,
+        r#""lease_revoke":{"id":7}},"reply":{"error":"lease""#,
+    );
+    assert_eq!(broken(&missed), ["lease-timing"]);
     // The grant timed out, and took effect after a revocation that did not find the lease.
     let overtaken = r#"
 {"process":0,"start":0,"request":{"lease_grant":{"id":7,"ttl":2}}}
@@ -251,10 +256,35 @@ fn a_partly_known_revision_explains() {
     ] {
         let later = stream(r#","previous":true"#, &[vec![put("b", 3, 6, claim)]]);
         let with = |report: &str| broken(&format!("{put_b}\n{report}\n{later}"));
-        assert_eq!(with(&watch_a), Vec::<&str>::new(), "{claim}");
-        assert_eq!(with(answered), [guarantee], "{claim}");
-        assert_eq!(with(&watch_all), [guarantee], "{claim}");
+        // No request has made the changes at 5 and 6.
+        assert_eq!(with(&watch_a), ["reliable"], "{claim}");
+        assert_eq!(with(answered), ["reliable", guarantee], "{claim}");
+        assert_eq!(with(&watch_all), ["reliable", guarantee], "{claim}");
     }
+}
+
+/// A stream is compared with the store's log, also where no reply names the changed keys.
+#[test]
+fn a_stream_is_a_slice_of_the_log() {
+    let sweep = r#"{"process":0,"start":8,"end":9,"request":{"delete":{"key":"a","end":"z"}},"reply":{"revision":6,"deleted":1}}"#;
+    let with = |responses: &[Vec<String>]| {
+        broken(&format!("{OPERATIONS}{sweep}\n{}", stream(r#","revision":6"#, responses)))
+    };
+    assert_eq!(with(&[vec![delete("b", 6, "")]]), Vec::<&str>::new());
+    assert_eq!(with(&[vec![delete("b", 6, ""), delete("c", 6, "")]]), ["reliable"]);
+    assert_eq!(with(&[vec![delete("b", 6, "")], vec![put("c", 1, 7, "")]]), ["reliable"]);
+    assert_eq!(with(&[vec!["progress 6".into()]]), ["bookmarkable"]);
+    assert_eq!(with(&[vec![delete("b", 6, "")], vec!["progress 5".into()]]), ["bookmarkable"]);
+    let cancelled = r#"{"watch":{"key":"a","revision":3},"responses":[{"error":"compacted"}]}"#;
+    assert_eq!(broken(&format!("{OPERATIONS}{cancelled}")), ["resumable"]);
+}
+
+/// etcd accepts this transaction, and reports both changes of `b`.
+#[test]
+fn two_changes_by_one_transaction_are_no_violation() {
+    let txn = r#"{"process":0,"start":8,"end":9,"request":{"txn":{"then":[{"delete":{"key":"a","end":"\u0000"}},{"put":{"key":"b","value":"4"}}]}},"reply":{"revision":6}}"#;
+    let watch = stream(r#","revision":6"#, &[vec![delete("b", 6, ""), put("b", 4, 6, "")]]);
+    assert_eq!(broken(&format!("{OPERATIONS}{txn}\n{watch}")), Vec::<&str>::new());
 }
 
 /// A misspelt field is refused. If it counted as missing, a watch of a range would look like a

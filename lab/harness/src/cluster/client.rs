@@ -40,6 +40,15 @@ impl Failure {
         matches!(self, Failure::Error(message) if message.contains("lease not found"))
     }
 
+    /// The history's name for the error, if the server has refused the revision of the request.
+    pub(super) fn refused_revision(&self) -> Option<&'static str> {
+        match self {
+            Failure::Error(message) if message.contains("has been compacted") => Some("compacted"),
+            Failure::Error(message) if message.contains("is a future revision") => Some("future"),
+            _ => None,
+        }
+    }
+
     /// The server's message, if it says that the replication protocol cannot support the call at
     /// all, so that trying again is useless. Synod words that as in "protocol paxos does not give
     /// leases". The result is shown to the user, so the suffix " (gRPC code N)" is cut off.

@@ -45,6 +45,8 @@ pub(super) struct Cluster {
     voters: usize,
     /// The factor by which the test lengthens its timeouts and leases. It is 1 without `--slow`.
     pub(super) timeout_factor: u32,
+    /// Whether the members' flags make them compact without a request.
+    pub(super) compacts_itself: bool,
 }
 
 #[derive(Default)]
@@ -107,6 +109,7 @@ impl Cluster {
             states: Mutex::new(states),
             voters,
             timeout_factor: test.timeout_factor(),
+            compacts_itself: test.program.flags.iter().any(|flag| flag.contains("auto-compaction")),
         };
         for number in 0..voters {
             cluster.restart(number)?;

@@ -1,4 +1,5 @@
-//! The register workload: reads, writes and transactions on a few keys that all clients share.
+//! The register workload: reads, writes and transactions on a few keys that all clients share, lists
+//! of them at old revisions, and compactions.
 //! `Session::execute` sends each request to a member of the cluster, and records it in the run's
 //! *history*. After the run, the *checker* requires that history to be linearizable.
 //!
@@ -7,8 +8,10 @@
 //! and makes some of its writes conditional on it, as a compare-and-set. A *round* of a client is
 //! one operation.
 
-use synod_api::etcdserverpb::TxnRequest;
+use std::sync::atomic::Ordering::Relaxed;
+
 use synod_api::etcdserverpb::request_op::Request::{RequestDeleteRange, RequestPut, RequestRange};
+use synod_api::etcdserverpb::{CompactionRequest, RangeRequest, TxnRequest};
 use synod_api::mvccpb::KeyValue;
 
 use super::client::Failure;
@@ -19,6 +22,11 @@ use super::session::Session;
 pub(super) const DIRECTORY: &str = "register";
 /// There are few keys, so that the clients' operations often conflict.
 const KEYS: usize = 5;
+/// The keys in one page of a list.
+const PAGE_KEYS: i64 = 2;
+/// The chance that a list is followed by a compaction, which gives about one in a second. More would
+/// cancel most watches that start in the past.
+const COMPACTION_CHANCE: f64 = 0.1;
 
 fn key(number: usize) -> String {
     format!("{DIRECTORY}/{number}")
@@ -82,6 +90,7 @@ fn operate(session: &mut Session<'_>, number: usize, known_revision: i64) -> Res
         // All keys at once: this read would see it if a write of two keys were not atomic.
         8 => {
             let response = session.execute(&list(DIRECTORY))?;
+            read_the_past(session, &response.kvs)?;
             Ok(mod_revision(response.kvs.iter().find(|pair| pair.key == name)))
         }
         // A put's response has the store's new revision, which is the key's new mod revision.
@@ -102,6 +111,31 @@ fn operate(session: &mut Session<'_>, number: usize, known_revision: i64) -> Res
         // condition, it can take effect only while the key has this mod revision.
         _ => transact(session, &txn(if_unchanged, [RequestDeleteRange(delete(&name))], else_read)),
     }
+}
+
+/// Lists the keys at the oldest revision that wrote one of these pairs, and sometimes compacts the
+/// store there first. That revision deleted no key: old releases of etcd omit such a deletion from a
+/// watch that starts at the compacted revision.
+fn read_the_past(session: &mut Session<'_>, pairs: &[KeyValue]) -> Result<(), Failure> {
+    let Some(revision) = pairs.iter().map(|pair| pair.mod_revision).min() else { return Ok(()) };
+    // The history would not explain the refusals of members that also compact by themselves.
+    if session.load.cluster.compacts_itself {
+        return Ok(());
+    }
+    if revision <= session.load.watched.load(Relaxed) && session.rng.chance(COMPACTION_CHANCE) {
+        session.execute(&CompactionRequest { revision, physical: false })?;
+        // The checker will require a refusal.
+        let _ = session.execute(&RangeRequest { revision: revision - 1, ..list(DIRECTORY) });
+    }
+    let mut page = RangeRequest { revision, limit: PAGE_KEYS, ..list(DIRECTORY) };
+    // A wrong store may report further pages for ever.
+    for _ in 0..KEYS {
+        let response = session.execute(&page)?;
+        let Some(last) = response.kvs.last().filter(|_| response.more) else { break };
+        page.key = [&last.key[..], b"\0"].concat().into();
+        session.switch_member();
+    }
+    Ok(())
 }
 
 /// Executes a transaction that changes a key, or reads it if the condition does not hold. Returns

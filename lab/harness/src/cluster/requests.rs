@@ -3,7 +3,7 @@
 //! After the run, the *checker* compares the history with a model of a correct store.
 //!
 //! The descriptions cover only what the functions here can build. A field of a request that no
-//! workload sets, such as the limit of a read, would not reach the history.
+//! workload sets, such as the order of a read, would not reach the history.
 //!
 //! A *revision* numbers the changes of the whole store. Each response reports the store's revision,
 //! and each key-value *pair* has the revisions of its creation and of its last write. The history
@@ -129,12 +129,17 @@ impl Request for pb::RangeRequest {
     type Response = pb::RangeResponse;
 
     fn describe(&self) -> Value {
+        let mut range = json!({ "key": text(&self.key) });
         // In etcd an empty end means a single key, which the history writes without `end`.
-        if self.range_end.is_empty() {
-            json!({ "range": { "key": text(&self.key) } })
-        } else {
-            json!({ "range": { "key": text(&self.key), "end": text(&self.range_end) } })
+        if !self.range_end.is_empty() {
+            range["end"] = text(&self.range_end).into();
         }
+        for (name, number) in [("revision", self.revision), ("limit", self.limit)] {
+            if number != 0 {
+                range[name] = number.into();
+            }
+        }
+        json!({ "range": range })
     }
 
     fn describe_response(response: &Self::Response) -> Value {
@@ -166,6 +171,19 @@ impl Request for pb::DeleteRangeRequest {
 
     fn describe_response(response: &Self::Response) -> Value {
         with_revision(json!({ "deleted": response.deleted }), &response.header)
+    }
+}
+
+impl Request for pb::CompactionRequest {
+    const METHOD: Method = Method::Compact;
+    type Response = pb::CompactionResponse;
+
+    fn describe(&self) -> Value {
+        json!({ "compact": { "revision": self.revision } })
+    }
+
+    fn describe_response(response: &Self::Response) -> Value {
+        with_revision(json!({}), &response.header)
     }
 }
 

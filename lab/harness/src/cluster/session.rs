@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 use prost::Message;
-use serde_json::Value;
+use serde_json::{Value, json};
 use synod_api::Method;
 use synod_core::Rng;
 
@@ -64,6 +64,9 @@ pub(super) struct Load<'a> {
     /// Signals each acknowledged put. Some faults wait for that, and then hit the member at once,
     /// to find out whether it has acknowledged a write that was not safe yet.
     put_acknowledged: Condvar,
+    /// The revision up to which each event has reached some watcher. Only those may be compacted,
+    /// because the checker learns from the events which timed-out writes took effect.
+    pub(super) watched: AtomicI64,
     last_unique_number: AtomicI64,
     is_stopped: AtomicBool,
 }
@@ -78,6 +81,7 @@ impl<'a> Load<'a> {
             violation: Mutex::new(None),
             last_acknowledger: Mutex::new(0),
             put_acknowledged: Condvar::new(),
+            watched: AtomicI64::new(0),
             last_unique_number: AtomicI64::new(0),
             is_stopped: AtomicBool::new(false),
         }
@@ -268,6 +272,9 @@ impl<'a> Session<'a> {
     pub(super) fn record<R: Request>(&self, request: &R, call: &Call<R::Response>) {
         let completion = match &call.result {
             Ok(response) => Completion::Ok(R::describe_response(response)),
+            Err(failure) if let Some(error) = failure.refused_revision() => {
+                Completion::Ok(json!({ "error": error }))
+            }
             // A read has no effect, whatever became of it. It can therefore count as failed, which
             // spares the checker an operation of unknown outcome.
             Err(_) if R::METHOD == Method::Range => Completion::Failed,

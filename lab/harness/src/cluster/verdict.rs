@@ -33,14 +33,23 @@ pub(super) fn check(
     // The watches come first. The check of linearizability trusts their events, from which it
     // learns which timed-out writes took effect. If it ran first, it would blame a wrong event on
     // the operations.
+    let mut undecided = None;
     for finding in watch::check(&recording.history) {
-        // There is a finding for each guarantee. Unlike the check of linearizability, these checks
-        // never end as unknown, so a guarantee that is not violated holds.
-        if let Finding::Violated(evidence) = finding.verdict {
-            return Ok(violation(finding.guarantee, &evidence.reason));
+        match finding.verdict {
+            Finding::Holds(_) => {}
+            Finding::Violated(evidence) => {
+                return Ok(violation(finding.guarantee, &evidence.reason));
+            }
+            Finding::Unknown(why) => undecided = Some((finding.guarantee, why.progress)),
         }
     }
     let mut verdict = judge::judge(&recording, Requirement::Level(Level::Linearizable), directory)?;
+    if let Some((guarantee, why)) = undecided
+        && verdict.validity == Validity::Valid
+    {
+        let sentence = format!("cannot decide the watch guarantee \"{guarantee}\": {why}");
+        return Ok(TrialVerdict::new(Validity::Unknown, sentence));
+    }
     if verdict.validity == Validity::Valid {
         // The sentence so far says only that the history is linearizable, so each workload adds
         // what it has shown. `watch::check` has verified watches and leases. The lock clients check

@@ -39,6 +39,7 @@ const PAUSE_BETWEEN_STREAMS: Duration = Duration::from_millis(20);
 /// Watches until the run is stopped. `reached` is the revision up to which the watcher has received
 /// all events. After the faults, the run waits until `reached` is the revision of its last write.
 pub(super) fn run(session: &mut Session<'_>, reached: &AtomicI64) {
+    let advanced = [reached, &session.load.watched];
     while !session.load.is_stopped() {
         let next = reached.load(Relaxed) + 1;
         let distance = session.rng.below(REVISION_SPREAD) as i64;
@@ -47,22 +48,23 @@ pub(super) fn run(session: &mut Session<'_>, reached: &AtomicI64) {
         match session.rng.below(10) {
             // Start in the past, so that the member must catch up while new writes arrive. The
             // revision is at least 1, because 0 would mean "from now on".
-            0..3 => watch(session, (next - distance).max(1), reached),
+            0..3 => watch(session, (next - distance).max(1), &advanced),
             // Start in the future. That skips events, so this stream must not advance `reached`.
             // After the faults, the writes end and a future revision might never come, so the
             // stream then resumes exactly instead.
             3 if !session.load.faults_are_over() => {
-                let ignored = AtomicI64::new(0);
-                watch(session, next + distance, &ignored);
+                watch(session, next + distance, &[]);
             }
-            _ => watch(session, next, reached),
+            _ => watch(session, next, &advanced),
         }
         std::thread::sleep(PAUSE_BETWEEN_STREAMS);
     }
 }
 
-/// Reads one stream from a random member, and records it.
-fn watch(session: &mut Session<'_>, start_revision: i64, reached: &AtomicI64) {
+/// Reads one stream from a random member, and records it. Its events advance the revisions in
+/// `reached`.
+fn watch(session: &mut Session<'_>, start_revision: i64, reached: &[&AtomicI64]) {
+    let advance = |revision| reached.iter().for_each(|it| _ = it.fetch_max(revision, Relaxed));
     let create = request(RequestUnion::CreateRequest(pb::WatchCreateRequest {
         key: RANGE_START.into(),
         range_end: RANGE_END.into(),
@@ -78,16 +80,22 @@ fn watch(session: &mut Session<'_>, start_revision: i64, reached: &AtomicI64) {
 
     let mut responses = Vec::new();
     let on_response = |response: pb::WatchResponse| {
-        // A member may cancel a watch, and the next stream then resumes. The cancellation has no
-        // events, so it must not be recorded: the checker would take it for a progress response.
-        // Members that cancel every stream still fail the run, as the watcher never catches up.
+        // A member may cancel a watch, and the next stream then resumes. The checker verifies that
+        // a compaction has happened if that is the reason. Members that cancel every stream for
+        // other reasons still fail the run, as the watcher never catches up.
         if response.canceled {
+            if response.compact_revision > 0 {
+                if !load.cluster.compacts_itself {
+                    responses.push(json!({ "error": "compacted" }));
+                }
+                advance(response.compact_revision - 1);
+            }
             return ControlFlow::Break(());
         }
         // Only events advance `reached`. If a progress response did, a wrong one would make the
         // next stream skip events. A stream that started in the past must not lower `reached`.
         if let Some(last) = response.events.last().and_then(|event| event.kv.as_ref()) {
-            reached.fetch_max(last.mod_revision, Relaxed);
+            advance(last.mod_revision);
         }
         load.completed[Workload::Watch as usize].fetch_add(response.events.len() as u64, Relaxed);
         // The first response only confirms that the watch is `created`. Like a cancellation it has

@@ -180,6 +180,7 @@ const AIMS: &[Aim] = &[
         mutants: &[
             ("store", "checks-for-clients watch-loses-deletion watch-tears-revisions"),
             ("store", "watch-loses-when-full watch-tells-twice watch-skips watch-progress-ahead"),
+            ("store", "page-from-later-revision watch-invents-event refuses-as-compacted"),
         ],
     },
     Aim {

@@ -19,6 +19,13 @@ pub enum Ask {
         /// The key.
         key: u64,
     },
+    /// Reads the next key of a list of all keys; does not go through the log.
+    Page {
+        /// The key of the previous page; `None` for the first page.
+        after: Option<u64>,
+        /// The revision of the list.
+        revision: i64,
+    },
     /// Writes a unique value.
     Put {
         /// The key.
@@ -108,6 +115,14 @@ pub fn key_name(key: u64) -> Bytes {
     Bytes::from(format!("k{key}"))
 }
 
+/// The end of a list: the first name after all keys.
+pub(super) const LIST_END: &str = "l";
+
+/// The first name that a page can have.
+pub(super) fn page_start(after: Option<u64>) -> String {
+    after.map_or("k".to_owned(), |key| format!("k{key}\0"))
+}
+
 fn value_name(value: u64) -> Bytes {
     Bytes::from(value.to_string())
 }
@@ -134,7 +149,7 @@ impl Ask {
             ..Put::default()
         };
         Some(match self {
-            Ask::Get { .. } | Ask::KeepAlive { .. } => return None,
+            Ask::Get { .. } | Ask::Page { .. } | Ask::KeepAlive { .. } => return None,
             Ask::Put { key, value, lease } => Op::Put(put(key, value, lease)),
             Ask::Delete { key } => {
                 Op::DeleteRange(DeleteRange { key: key_name(key), ..DeleteRange::default() })
@@ -195,6 +210,7 @@ impl Ask {
             }
             Ask::Sweep { first: key, .. } => Ask::Delete { key },
             Ask::Quota { .. }
+            | Ask::Page { .. }
             | Ask::Compact { .. }
             | Ask::Grant { .. }
             | Ask::Revoke { .. }
@@ -214,6 +230,7 @@ impl Ask {
             Ask::Swap { key, .. } | Ask::Look { key, .. } => {
                 Ask::Put { key: scrap(key), value, lease: 0 }
             }
+            Ask::Page { .. } => Ask::Get { key: 0 },
             Ask::Delete { key } => Ask::Delete { key: scrap(key) },
             Ask::Grant { .. } | Ask::Sweep { .. } => Ask::Sweep { first: scrap(0), end: scrap(4) },
             Ask::Quota { .. } | Ask::Revoke { .. } | Ask::KeepAlive { .. } => {
@@ -273,6 +290,13 @@ pub enum Answer {
     Done,
     /// The value of a key.
     Read(Option<Pair>),
+    /// A page of a list.
+    Page {
+        /// Its only key, unless the list has ended.
+        first: Option<(u64, Pair)>,
+        /// The number of keys from this page on.
+        count: i64,
+    },
     /// The number of deleted keys.
     Deleted(i64),
     /// The result of a swap: success, or the present value.
@@ -296,6 +320,10 @@ impl From<Reply> for Said {
                 _ => Answer::Done,
             },
             Ok(OpReply::Txn(txn)) if txn.responses.len() == 1 => Answer::Swapped(Ok(())),
+            Ok(OpReply::Txn(txn)) => match txn.responses.first() {
+                Some(TxnOpReply::Range(range)) => Answer::Read(first_pair(range)),
+                _ => Answer::Done,
+            },
             Ok(_) => Answer::Done,
         };
         Said { revision: reply.revision, answer }

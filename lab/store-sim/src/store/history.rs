@@ -22,6 +22,7 @@ use synod_sim::family::Consistency;
 use synod_sim::oracle::Judged;
 use synod_sim::oracle::ledger::Broken;
 
+use super::ask::{LIST_END, page_start};
 pub use super::watcher::WatchRecord;
 use super::{Answer, Ask, Ended, Pair, Record, SCRAP_KEYS, Said};
 
@@ -153,9 +154,17 @@ impl Writer {
             Ask::Put { key, value, lease } => {
                 (key, Request::Put(Put { key: self.key(key), value: self.value(value), lease }))
             }
-            // Its read is left out: the write alone must be at its revision, or not happen.
-            Ask::Look { key, value, .. } => {
-                (key, Request::Put(Put { key: self.key(key), value: self.value(value), lease: 0 }))
+            Ask::Page { after, revision } => {
+                let first = self.builder.key(Datum::text(page_start(after)));
+                let end = RangeEnd::Until(self.builder.key(Datum::text(LIST_END)));
+                (0, Request::Range(Range { end, revision, limit: 1, ..range(first) }))
+            }
+            Ask::Look { key, revision, value } => {
+                let name = self.key(key);
+                let read = TxnOp::Range(Range { revision, ..range(name) });
+                let write = TxnOp::Put(Put { key: name, value: self.value(value), lease: 0 });
+                let then = Box::new([read, write]);
+                (key, Request::Txn(Txn { compares: Box::new([]), then, otherwise: Box::new([]) }))
             }
             Ask::Delete { key } => {
                 (key, Request::Delete(DeleteRange { key: self.key(key), end: RangeEnd::Single }))
@@ -191,7 +200,8 @@ impl Writer {
             Ask::Revoke { id } => (0, Request::LeaseRevoke { id }),
             Ask::KeepAlive { id } => (0, Request::LeaseKeepAlive { id }),
         };
-        let reads = matches!(record.ask, Ask::Get { .. } | Ask::KeepAlive { .. });
+        let reads =
+            matches!(record.ask, Ask::Get { .. } | Ask::Page { .. } | Ask::KeepAlive { .. });
         let outcome = match record.ended {
             // A revocation that deletes nothing has no revision of its own, so its place among the
             // reads at its revision is unknown: the checker may choose it.
@@ -199,11 +209,6 @@ impl Writer {
                 if matches!(record.ask, Ask::Revoke { .. }) =>
             {
                 Outcome::Unknown
-            }
-            Ended::Said(Said { answer: Answer::Error(_), .. })
-                if matches!(record.ask, Ask::Look { .. }) =>
-            {
-                Outcome::Failed
             }
             Ended::Said(said) => match self.reply(record.ask, said) {
                 Some(reply) => Outcome::Ok(Reply::Etcd(Box::new(reply))),
@@ -222,8 +227,16 @@ impl Writer {
         let body = match said.answer {
             Answer::Read(pair) => match ask {
                 Ask::Get { key } => ReplyBody::Range(self.range(key, pair)),
+                Ask::Look { key, .. } => {
+                    let replies = Box::new([TxnReply::Range(self.range(key, pair)), TxnReply::Put]);
+                    ReplyBody::Txn { succeeded: Some(true), replies }
+                }
                 _ => ReplyBody::Nothing,
             },
+            Answer::Page { first, count } => {
+                let pairs = first.into_iter().map(|(key, pair)| self.pair(key, pair)).collect();
+                ReplyBody::Range(RangeReply { pairs, count })
+            }
             Answer::Deleted(count) => ReplyBody::Deleted(count),
             Answer::Swapped(Ok(())) => {
                 ReplyBody::Txn { succeeded: Some(true), replies: Box::new([TxnReply::Put]) }
@@ -298,16 +311,20 @@ pub fn judge(
             ));
         }
     };
-    check_watches_and_leases(&history, leases)?;
-    Ok(judged)
+    let of_watches = check_watches_and_leases(&history, leases)?;
+    Ok(if judged == Judged::Holds { of_watches } else { judged })
 }
 
 /// Checks the guarantees of watches, and the timing of leases if the run's clocks allow that.
-fn check_watches_and_leases(history: &History, leases: LeaseTiming) -> Result<(), Broken> {
+fn check_watches_and_leases(history: &History, leases: LeaseTiming) -> Result<Judged, Broken> {
+    let mut judged = Judged::Holds;
     for finding in synod_check::watch::check(history) {
         let is_timing = finding.guarantee == "lease-timing";
         if is_timing && leases == LeaseTiming::NotJudged {
             continue;
+        }
+        if finding.verdict.decided().is_none() {
+            judged = Judged::Unknown;
         }
         if let Verdict::Violated(evidence) = finding.verdict {
             return Err((
@@ -316,7 +333,7 @@ fn check_watches_and_leases(history: &History, leases: LeaseTiming) -> Result<()
             ));
         }
     }
-    Ok(())
+    Ok(judged)
 }
 
 fn show(history: &History, records: &[Record], place: u32) -> String {

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use synod_check::history::ModelKind;
 use synod_kv::OpError;
 
+use super::ask::{LIST_END, page_start};
 use super::{Answer, Ask, Ended, Pair, Record, SCRAP_KEYS, Said};
 
 /// Returns the whole file: a header line, and one line of JSON for each operation.
@@ -91,7 +92,12 @@ fn store(record: &Record) -> Option<Value> {
     let request = match record.ask {
         Ask::Get { key: of } => json!({ "range": { "key": key(of) } }),
         Ask::Put { key: of, value, lease } => put(of, value, lease),
-        Ask::Look { key: of, value, .. } => put(of, value, 0),
+        Ask::Page { after, revision } => {
+            json!({ "range": { "key": page_start(after), "end": LIST_END, "revision": revision, "limit": 1 } })
+        }
+        Ask::Look { key: of, revision, value } => {
+            json!({ "txn": { "then": [{ "range": { "key": key(of), "revision": revision } }, put(of, value, 0)] } })
+        }
         Ask::Delete { key: of } => json!({ "delete": { "key": key(of) } }),
         Ask::Swap { key: of, expected, value } => json!({ "txn": {
             "compare": [{ "key": key(of), "target": "value", "result": "=", "to": expected }],
@@ -116,7 +122,6 @@ fn store(record: &Record) -> Option<Value> {
                 let open = Record { ended: Ended::Unknown, ..*record };
                 return Some(frame(&open, line));
             }
-            (Ask::Look { .. }, Answer::Error(_)) => return failed(record, line),
             _ => match reply(record.ask, said) {
                 Some(reply) => line["reply"] = reply,
                 None => return failed(record, line),
@@ -147,8 +152,19 @@ fn reply(ask: Ask, said: Said) -> Option<Value> {
                 let pairs = pairs(of, pair);
                 json!({ "revision": revision, "count": pairs.len(), "pairs": pairs })
             }
+            Ask::Look { key: of, .. } => {
+                let pairs = pairs(of, pair);
+                txn(
+                    true,
+                    json!([{ "range": { "count": pairs.len(), "pairs": pairs } }, { "put": {} }]),
+                )
+            }
             _ => json!({ "revision": revision }),
         },
+        Answer::Page { first, count } => {
+            let pairs = first.map_or(Vec::new(), |(of, pair)| pairs(of, Some(pair)));
+            json!({ "revision": revision, "count": count, "pairs": pairs })
+        }
         Answer::Deleted(count) => json!({ "revision": revision, "deleted": count }),
         Answer::Swapped(Ok(())) => txn(true, json!([{ "put": {} }])),
         Answer::Swapped(Err(pair)) => {

@@ -20,7 +20,7 @@ use synod_sim::machine::{Auditable, Converter, mix};
 use synod_sim::own_files::{OwnFiles, RepairEffects};
 use synod_sim::subject::{Disk, FileUsage, Start};
 
-use super::ask::first_pair;
+use super::ask::{LIST_END, first_pair, page_start};
 use super::repair::RepairHost;
 use super::{Answer, Pair, Said, key_name, quotas};
 
@@ -158,6 +158,21 @@ impl SimulatedStore {
         };
         let Ok(range) = self.store.range(&all) else { return Vec::new() };
         range.kvs.encoded().filter_map(Pair::parse).collect()
+    }
+
+    /// Reads one key of the list at `revision`.
+    pub(super) fn page(&self, after: Option<u64>, revision: i64) -> Said {
+        let (key, range_end) = (page_start(after).into(), LIST_END.into());
+        let request =
+            RangeRequest { key, range_end, revision, limit: 1, ..RangeRequest::default() };
+        let answer = match self.store.range(&request) {
+            Ok(range) => {
+                let first = range.kvs.encoded().next().and_then(Pair::parse);
+                Answer::Page { first, count: range.count }
+            }
+            Err(error) => Answer::Error(error),
+        };
+        Said { revision: self.store.revision(), answer }
     }
 
     /// Reads a key's current value.

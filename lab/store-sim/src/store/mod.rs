@@ -97,7 +97,7 @@ impl Subject for StoreSubject {
 
     fn route(ask: &Ask) -> Route {
         match *ask {
-            Ask::Get { .. } => Route::Read,
+            Ask::Get { .. } | Ask::Page { .. } => Route::Read,
             Ask::KeepAlive { id } => Route::Renewal(id),
             _ => Route::Command(ask.payload()),
         }
@@ -106,6 +106,7 @@ impl Subject for StoreSubject {
     fn serve(machine: &SimulatedStore, ask: &Ask) -> Said {
         match *ask {
             Ask::Get { key } => machine.get(key),
+            Ask::Page { after, revision } => machine.page(after, revision),
             _ => Said { revision: machine.store.revision(), answer: Answer::Done },
         }
     }

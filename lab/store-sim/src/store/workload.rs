@@ -34,10 +34,11 @@ enum RequestKind {
     KeepAlive,
     Revoke,
     Look,
+    Page,
 }
 
 /// The kinds in the order of [`Mix::weights`].
-const KINDS: [RequestKind; 11] = [
+const KINDS: [RequestKind; 12] = [
     RequestKind::Get,
     RequestKind::Put,
     RequestKind::Delete,
@@ -49,13 +50,14 @@ const KINDS: [RequestKind; 11] = [
     RequestKind::KeepAlive,
     RequestKind::Revoke,
     RequestKind::Look,
+    RequestKind::Page,
 ];
 
 /// A mix of requests. Each has its own weights, so that rare requests are frequent in some seeds.
 #[derive(Clone, Copy)]
 struct Mix {
     /// The weight of each of the [`KINDS`], out of a thousand.
-    weights: [u64; 11],
+    weights: [u64; 12],
     /// The longest lease, in seconds.
     ttl_max: u64,
 }
@@ -73,14 +75,14 @@ impl Mix {
     }
 }
 
-const TYPICAL: Mix = Mix { weights: [440, 290, 70, 80, 40, 10, 20, 20, 20, 4, 6], ttl_max: 5 };
+const TYPICAL: Mix = Mix { weights: [440, 290, 70, 80, 40, 10, 20, 20, 20, 4, 6, 0], ttl_max: 5 };
 /// Mostly reads, which show stale data at once.
-const READS: Mix = Mix { weights: [740, 200, 10, 30, 10, 0, 2, 2, 2, 2, 2], ttl_max: 5 };
+const READS: Mix = Mix { weights: [740, 200, 10, 30, 10, 0, 2, 2, 2, 2, 2, 0], ttl_max: 5 };
 /// Mostly short leases, renewed at the last moment.
-const LEASES: Mix = Mix { weights: [150, 60, 20, 20, 10, 10, 60, 240, 400, 20, 10], ttl_max: 2 };
-/// Mostly deletions, compactions and reads of old revisions.
+const LEASES: Mix = Mix { weights: [150, 60, 20, 20, 10, 10, 60, 240, 400, 20, 10, 0], ttl_max: 2 };
+/// Mostly deletions, compactions, and reads and lists at old revisions.
 const HISTORIES: Mix =
-    Mix { weights: [200, 200, 240, 40, 60, 80, 20, 20, 10, 10, 120], ttl_max: 5 };
+    Mix { weights: [80, 200, 240, 40, 60, 80, 20, 20, 10, 10, 120, 120], ttl_max: 5 };
 
 const MIXES: [Mix; WORKLOADS] = [TYPICAL, TYPICAL, READS, LEASES, HISTORIES];
 
@@ -94,6 +96,8 @@ struct ClientState {
     last_seen: Option<(u64, u64)>,
     /// The last lease that it has requested; 0 if there is none.
     lease: i64,
+    /// The request that continues its list, if one has further pages.
+    next_page: Option<Ask>,
 }
 
 /// The source of requests in one run. No value is written twice, so that the checker can tell which
@@ -182,6 +186,10 @@ impl Workload {
             RequestKind::Look => {
                 Ask::Look { key, revision: (newest - rng.below(40) as i64).max(1), value }
             }
+            RequestKind::Page => state.next_page.take().unwrap_or_else(|| Ask::Page {
+                after: None,
+                revision: (newest - rng.below(20) as i64).max(1),
+            }),
             // A plain put also replaces a request that needs a lease, if the client has none.
             _ => Ask::Put { key, value, lease: 0 },
         };
@@ -192,10 +200,16 @@ impl Workload {
         }
     }
 
-    /// Remembers the value that a client saw.
+    /// Remembers the value that a client saw, and where its list continues.
     pub(super) fn completed(&mut self, client: usize, record: &Record) {
         let Ended::Said(said) = record.ended else { return };
-        self.clients.entry(client).or_default().last_seen = match (said.answer, record.ask) {
+        let state = self.clients.entry(client).or_default();
+        if let Answer::Page { first: Some((key, _)), count: 2.. } = said.answer
+            && let Ask::Page { revision, .. } = record.ask
+        {
+            state.next_page = Some(Ask::Page { after: Some(key), revision });
+        }
+        state.last_seen = match (said.answer, record.ask) {
             (Answer::Read(pair), Ask::Get { key }) => pair.map(|pair| (key, pair.value)),
             (Answer::Done, Ask::Put { key, value, .. }) => Some((key, value)),
             (Answer::Swapped(Ok(())), Ask::Swap { key, value, .. }) => Some((key, value)),

@@ -4,11 +4,13 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use synod_core::mutant;
 
 use crate::arena::{Arena, Record};
 use crate::copier::Copier;
 use crate::error::OpError;
 use crate::holes::Holes;
+use crate::mutants::Mutant;
 use crate::record::{KeyValue, put_varint, varint_len};
 
 /// Field 11 of a WatchResponse: an event.
@@ -134,10 +136,24 @@ impl Batcher {
     /// Appends the event of a record. `before` is the key's previous version, if the event is to
     /// include it.
     pub(super) fn push(&mut self, arena: &Arena, record: &Record<'_>, before: Option<Record<'_>>) {
+        self.push_as(record.key(), arena, record, before);
+        mutant!(WatchInventsEvent => if record.tombstone {
+            self.push_as(&[record.key(), b"0"].concat(), arena, record, None);
+        });
+    }
+
+    /// [`Batcher::push`], with `key` as the key if the event is a deletion.
+    fn push_as(
+        &mut self,
+        key: &[u8],
+        arena: &Arena,
+        record: &Record<'_>,
+        before: Option<Record<'_>>,
+    ) {
         // A tombstone's pair has only its key. In etcd, its event also has the revision of the
         // deletion.
         let deleted = record.tombstone.then(|| KeyValue {
-            key: record.key(),
+            key,
             modified: record.main(),
             ..KeyValue::default()
         });

@@ -1,5 +1,4 @@
-//! Helpers that several test modules share. They load the test files, and *shrink* a history on
-//! which a test fails, which means that they remove the operations that the failure does not need.
+//! Helpers that several test modules share. They load the test files.
 //!
 //! The files of `testdata/causal` are parsed here, and not by the crate's importers, so that the
 //! tests of the algorithms do not depend on those.
@@ -41,22 +40,6 @@ pub(crate) fn popl17_cases() -> Vec<(String, String, Json)> {
     }
     assert_eq!(cases.len(), 5);
     cases
-}
-
-/// Tries to remove each operation once, and leaves it out if the history still `fails` without it.
-pub(crate) fn shrunk(history: &History, fails: impl Fn(&History) -> bool) -> History {
-    let mut keep: Vec<u32> = (0..history.operations.len() as u32).collect();
-    let mut at = 0;
-    while at < keep.len() {
-        let mut fewer = keep.clone();
-        fewer.remove(at);
-        if fails(&history.restricted(&fewer)) {
-            keep = fewer;
-        } else {
-            at += 1;
-        }
-    }
-    history.restricted(&keep)
 }
 
 fn datum(json: &Json) -> Datum {
