@@ -11,7 +11,7 @@
 
 use hashbrown::HashSet;
 
-use super::gaps::{Candidate, Clues};
+use super::gaps::{Candidate, Clues, attached_leases};
 use super::ranking::{Binds, Ranked, Ranking, Role};
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
 use crate::etcd::{self, ReplyBody, Request};
@@ -69,6 +69,10 @@ pub(super) struct Replay<'a> {
     /// Whether an alternative was ever left untried, such as the other branch of a transaction whose
     /// comparison depends on unknown contents.
     pub(super) has_guessed: bool,
+    /// The leases that were taken not to exist before their first recorded grant.
+    pub(super) new_leases: HashSet<i64, foldhash::fast::FixedState>,
+    /// The leases for which a reply has contradicted that. They may be from before the history.
+    pub(super) old_leases: HashSet<i64, foldhash::fast::FixedState>,
     /// The last failure of a candidate that did create its revision.
     rejection: Option<Evidence>,
     /// The operations and candidates that were tried. The budget limits this count.
@@ -98,6 +102,8 @@ impl<'a> Replay<'a> {
             was_held_back: HashSet::default(),
             choices: Vec::new(),
             has_guessed: false,
+            new_leases: HashSet::default(),
+            old_leases: HashSet::default(),
             rejection: None,
             steps: 0,
         }
@@ -105,6 +111,20 @@ impl<'a> Replay<'a> {
 
     /// Replays the history from `origin`, the state of the store when the history began.
     pub(super) fn run(mut self, origin: Origin, budget: &Budget<'_>) -> Verdict {
+        loop {
+            let old_before = self.old_leases.len();
+            let verdict = self.attempt(origin, budget);
+            if verdict.decided() == Some(true) || self.old_leases.len() == old_before {
+                return verdict;
+            }
+            let Replay { history, ranking, clues, binds, watching, old_leases, steps, .. } = self;
+            let restarted = Replay::new(history, ranking, clues, binds, watching);
+            self = Replay { old_leases, steps, ..restarted };
+        }
+    }
+
+    /// One replay, with the `old_leases` that earlier attempts have found.
+    fn attempt(&mut self, origin: Origin, budget: &Budget<'_>) -> Verdict {
         let mut store = Store::for_history(&self.names, origin);
         // A new store has no change at its first revision, so no event of it is right.
         if origin == Origin::Fresh
@@ -137,7 +157,9 @@ impl<'a> Replay<'a> {
                 self.replay_group(&mut store, group)
             };
             let failure = match result {
-                Ok(()) if has_replayed_all => return Verdict::Holds(Witness { order: self.order }),
+                Ok(()) if has_replayed_all => {
+                    return Verdict::Holds(Witness { order: std::mem::take(&mut self.order) });
+                }
                 Ok(()) => {
                     group += 1;
                     continue;
@@ -380,9 +402,22 @@ impl<'a> Replay<'a> {
     pub(super) fn replay_answered(&mut self, store: &mut Store, i: u32) -> Result<(), Evidence> {
         self.steps += 1;
         self.waiting.retain(|&other| other != i);
-        self.apply(store, i).map_err(|mismatch| self.wrong_reply(i, mismatch))?;
+        if let Err(mismatch) = self.apply(store, i) {
+            self.note_old_leases(store, i);
+            return Err(self.wrong_reply(i, mismatch));
+        }
         self.append(i);
         Ok(())
+    }
+
+    /// Notes the missing leases that the operation `i` needed, if they were taken to be new.
+    fn note_old_leases(&mut self, store: &Store, i: u32) {
+        let mut leases = match *self.request(i) {
+            Request::LeaseGrant { id, .. } | Request::LeaseRevoke { id } => vec![id],
+            _ => attached_leases(&self.history.operations[i as usize]),
+        };
+        leases.retain(|lease| store.is_revoked(*lease) && self.new_leases.contains(lease));
+        self.old_leases.extend(leases);
     }
 
     pub(super) fn append(&mut self, i: u32) {

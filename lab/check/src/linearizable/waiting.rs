@@ -57,7 +57,13 @@ impl Replay<'_> {
             (Some(refusal), _) => match store.cause(&self.names, request, refusal) {
                 Cause::Present => true,
                 // The lease need not expire if it has yet to be granted.
-                Cause::Expiry(lease) => !store.knows_lease(lease) && self.clues.is_granted(lease),
+                Cause::Expiry(lease) => {
+                    let is_new = !store.knows_lease(lease)
+                        && self.clues.is_granted(lease)
+                        && !self.old_leases.contains(&lease);
+                    self.new_leases.extend(is_new.then_some(lease));
+                    is_new
+                }
                 Cause::Absent => false,
             },
             // This read has no header.
@@ -146,19 +152,28 @@ impl Replay<'_> {
             }
             // A concurrent revocation may have ended an earlier lease with this ID.
             (None, Request::LeaseGrant { id, .. }) if !store.is_revoked(*id) => {
-                let revocation = self.waiting.iter().copied().find(|&other| {
-                    *self.request(other) == Request::LeaseRevoke { id: *id }
-                        && self.refusal(other).is_none()
-                        && self.may_be_next(store, other)
-                });
-                if let Some(revocation) = revocation {
-                    self.place(store, revocation)?;
+                self.place_revocation(store, *id)?;
+            }
+            // After an expiry, a concurrent revocation could not succeed any more.
+            (Some(refusal @ ReplyBody::LeaseRefused), _) => {
+                if let Cause::Expiry(lease) = store.cause(&self.names, request, refusal) {
+                    self.place_revocation(store, lease)?;
                 }
             }
             _ => {}
         }
         // Placing a cause also places the refusals that it explains.
         if self.is_placed[i as usize] { Ok(()) } else { self.replay_answered(store, i) }
+    }
+
+    /// Places a waiting revocation of a lease, if one has succeeded and may be next.
+    fn place_revocation(&mut self, store: &mut Store, id: i64) -> Result<(), Evidence> {
+        let revocation = self.waiting.iter().copied().find(|&other| {
+            *self.request(other) == Request::LeaseRevoke { id }
+                && self.refusal(other).is_none()
+                && self.may_be_next(store, other)
+        });
+        revocation.map_or(Ok(()), |revocation| self.place(store, revocation))
     }
 
     /// Places an operation that others may be waiting for, and then those.

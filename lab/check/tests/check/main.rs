@@ -8,6 +8,7 @@ mod cases;
 mod causal_oracles;
 mod common;
 mod definitions;
+mod etcd_replies;
 mod histories;
 mod imports;
 mod ladder;

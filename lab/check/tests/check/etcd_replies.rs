@@ -1,0 +1,48 @@
+//! Histories of etcd's store that begin late or have unusual fields get no wrong verdict, and the
+//! report names what was not compared.
+
+use synod_check::assessment::{Assessment, Recording, Requirement};
+use synod_check::budget::Budget;
+use synod_check::formats::Reader;
+
+/// One line of a history. Each operation has a process of its own.
+fn operation(start: u64, end: u64, request: &str, reply: &str) -> String {
+    let times = format!(r#""process":{start},"start":{start},"end":{end}"#);
+    format!("{{{times},\"request\":{request},\"reply\":{reply}}}\n")
+}
+
+fn recording(lines: &[&str]) -> Recording {
+    Reader::default().read_all(lines.concat().as_bytes(), "test").unwrap().remove(0)
+}
+
+fn decided(lines: &[&str], requirement: &str) -> Option<bool> {
+    let requirement = Requirement::by_name(requirement).unwrap();
+    Assessment::of(&recording(lines), &Budget::default()).decided(requirement)
+}
+
+const GRANT: &str = r#"{"lease_grant":{"id":4,"ttl":5}}"#;
+const REVOKE: &str = r#"{"lease_revoke":{"id":4}}"#;
+const LEASED_PUT: &str = r#"{"put":{"key":"x","value":"1","lease":4}}"#;
+const REFUSED: &str = r#"{"error":"lease"}"#;
+const AT_40: &str = r#"{"revision":40}"#;
+
+/// A later grant does not show that the ID was free when the history began.
+#[test]
+fn a_lease_from_before_the_history_may_be_granted_again() {
+    let revoke = operation(2, 6, REVOKE, AT_40);
+    let grant = operation(20, 21, GRANT, AT_40);
+    let holds = |lines: &[&str]| decided(lines, "linearizable");
+    for end in [3, 9] {
+        let refused = operation(1, end, LEASED_PUT, REFUSED);
+        let other = operation(4, 5, r#"{"other":{}}"#, AT_40);
+        assert_eq!(holds(&[&refused, &revoke, &other, &grant]), Some(true), "{end}");
+        assert_eq!(holds(&[&refused, &revoke, &other]), Some(true), "{end}");
+    }
+    let refused = operation(1, 9, LEASED_PUT, REFUSED);
+    let put = operation(2, 3, LEASED_PUT, r#"{"revision":41}"#);
+    let revoke_keys = operation(4, 5, REVOKE, r#"{"revision":42}"#);
+    let grant_later = operation(20, 21, GRANT, r#"{"revision":42}"#);
+    assert_eq!(holds(&[&refused, &put, &revoke_keys, &grant_later]), Some(true));
+    let refused_before = operation(0, 1, LEASED_PUT, REFUSED);
+    assert_eq!(holds(&[&refused_before, &revoke, &grant]), Some(false));
+}
