@@ -16,6 +16,7 @@ use crate::history::{
 };
 use crate::linearizable::revisions;
 use crate::model::store::Origin;
+use crate::verdict::{Exhausted, Limit, Verdict};
 
 /// From this many attempts on, it is taken to be no accident that none of them succeeded. A smaller
 /// number would cast doubt on short examples that have a failed operation or two.
@@ -24,6 +25,17 @@ const CONCLUSIVE_ATTEMPTS: usize = 4;
 /// A history gets a warning if at most one of this many operations succeeded. Tests with faults
 /// always have some failures, so only an extreme share deserves a warning.
 const ATTEMPTS_PER_SUCCESS: usize = 10;
+
+/// An importer's warnings about a field that may change what the store must answer.
+pub(crate) const UNKNOWN_IN_REQUEST: &str = "a request has a field that the model does not know";
+pub(crate) const UNKNOWN_IN_WATCH: &str = "a watch has a field that the model does not know";
+
+/// An unknown verdict if the history has the warning `doubt`.
+pub(crate) fn withheld_for(history: &History, doubt: &str) -> Option<Verdict> {
+    let warning = history.warnings.iter().find(|warning| warning.message == doubt)?;
+    let progress = warning.message.clone();
+    Some(Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress }))
+}
 
 fn is_read(access: &Access) -> bool {
     matches!(access.kind, AccessKind::Read(_) | AccessKind::ReadList(_))

@@ -33,7 +33,7 @@ use crate::transactions::{self, Judge, is_transactional};
 use crate::verdict::{
     Exhausted, Finding, KEYS_LISTED_MAX, KeyReport, Level, Limit, Report, Staleness, Verdict,
 };
-use crate::{causal, eventual, reading, sequential, watch};
+use crate::{causal, doubts, eventual, reading, sequential, watch};
 
 /// Keys with more operations in all than this are judged for linearizability alone, not for every
 /// level. It bounds the time that the details on single keys add to the check of the whole history.
@@ -76,6 +76,10 @@ pub(crate) fn check_with_final_reads(
         && reading::unanswered(history) > 0
     {
         return with_same_verdict_on_all_levels(history, &unknown);
+    }
+    if let Some(unknown) = doubts::withheld_for(history, doubts::UNKNOWN_IN_REQUEST) {
+        let watch = watch::check_within(history, budget);
+        return Report { watch, ..with_same_verdict_on_all_levels(history, &unknown) };
     }
     if is_transactional(history.model) {
         return of_transactions(history, budget);

@@ -24,6 +24,7 @@ use super::fields;
 use super::form::{Form, Malformed, datum};
 use super::times::TimeScale;
 use crate::builder::Builder;
+use crate::doubts::{UNKNOWN_IN_REQUEST, UNKNOWN_IN_WATCH};
 use crate::etcd::*;
 use crate::history::{Datum, Key, Value};
 
@@ -41,13 +42,13 @@ pub(super) fn request(builder: &mut Builder, form: &Form<'_>) -> Result<Request,
         "delete" => Request::Delete(delete(builder, body)?),
         "txn" => Request::Txn(txn(builder, body)?),
         "lease_grant" => {
-            fields::check(builder, &fields::LEASE_GRANT, body)?;
+            fields::check_request(builder, &fields::LEASE_GRANT, body, UNKNOWN_IN_REQUEST)?;
             Request::LeaseGrant { id: number(body, "id", 0)?, ttl: number(body, "ttl", 0)? }
         }
         "lease_revoke" => Request::LeaseRevoke { id: lease_id(builder, body)? },
         "keep_alive" => Request::LeaseKeepAlive { id: lease_id(builder, body)? },
         "compact" => {
-            fields::check(builder, &fields::COMPACT, body)?;
+            fields::check_request(builder, &fields::COMPACT, body, UNKNOWN_IN_REQUEST)?;
             Request::Compact { revision: number(body, "revision", 0)? }
         }
         // Only the revision in the reply to such a request is checked, so its body is not read.
@@ -58,12 +59,12 @@ pub(super) fn request(builder: &mut Builder, form: &Form<'_>) -> Result<Request,
 
 /// The ID of the lease in a revocation or a keep-alive.
 fn lease_id(builder: &mut Builder, object: &Form<'_>) -> Result<i64, Malformed> {
-    fields::check(builder, &fields::LEASE_ID, object)?;
+    fields::check_request(builder, &fields::LEASE_ID, object, UNKNOWN_IN_REQUEST)?;
     number(object, "id", 0)
 }
 
 fn range(builder: &mut Builder, object: &Form<'_>) -> Result<Range, Malformed> {
-    fields::check(builder, &fields::RANGE, object)?;
+    fields::check_request(builder, &fields::RANGE, object, UNKNOWN_IN_REQUEST)?;
     Ok(Range {
         key: key(builder, object)?,
         end: range_end(builder, object),
@@ -74,7 +75,7 @@ fn range(builder: &mut Builder, object: &Form<'_>) -> Result<Range, Malformed> {
 }
 
 fn put(builder: &mut Builder, object: &Form<'_>) -> Result<Put, Malformed> {
-    fields::check(builder, &fields::PUT, object)?;
+    fields::check_request(builder, &fields::PUT, object, UNKNOWN_IN_REQUEST)?;
     Ok(Put {
         key: key(builder, object)?,
         value: value(builder, object),
@@ -83,12 +84,12 @@ fn put(builder: &mut Builder, object: &Form<'_>) -> Result<Put, Malformed> {
 }
 
 fn delete(builder: &mut Builder, object: &Form<'_>) -> Result<DeleteRange, Malformed> {
-    fields::check(builder, &fields::DELETE, object)?;
+    fields::check_request(builder, &fields::DELETE, object, UNKNOWN_IN_REQUEST)?;
     Ok(DeleteRange { key: key(builder, object)?, end: range_end(builder, object) })
 }
 
 fn txn(builder: &mut Builder, object: &Form<'_>) -> Result<Txn, Malformed> {
-    fields::check(builder, &fields::TXN, object)?;
+    fields::check_request(builder, &fields::TXN, object, UNKNOWN_IN_REQUEST)?;
     Ok(Txn {
         compares: array(builder, object, "compare", compare)?,
         then: array(builder, object, "then", txn_op)?,
@@ -109,7 +110,7 @@ fn txn_op(builder: &mut Builder, form: &Form<'_>) -> Result<TxnOp, Malformed> {
 
 /// One condition of a transaction, such as `{"key":"a","target":"mod","result":"=","to":0}`.
 fn compare(builder: &mut Builder, object: &Form<'_>) -> Result<Compare, Malformed> {
-    fields::check(builder, &fields::COMPARE, object)?;
+    fields::check_request(builder, &fields::COMPARE, object, UNKNOWN_IN_REQUEST)?;
     let key = key(builder, object)?;
     let to = object.get("to").ok_or_else(|| object.expected("\"to\": what is compared with"))?;
     // `to` must be a number for every target but `value`, so it is converted only on demand.
@@ -244,7 +245,7 @@ pub(super) fn add_watch(
 ) -> Result<(), Malformed> {
     fields::check(builder, &fields::WATCH_LINE, object)?;
     let request = object.get("watch").ok_or_else(|| object.expected("\"watch\""))?;
-    fields::check(builder, &fields::WATCH_REQUEST, request)?;
+    fields::check_request(builder, &fields::WATCH_REQUEST, request, UNKNOWN_IN_WATCH)?;
     // The client appears only in messages, so it may be left out.
     let client = number(request, "client", 0)?;
     let key = key(builder, request)?;

@@ -145,6 +145,21 @@ pub(super) fn check(
     Ok(())
 }
 
+/// Like [`check`], for a request. An unknown field may change the right reply, so it also gets the
+/// warning `doubt`, which withholds the verdict.
+pub(super) fn check_request(
+    builder: &mut Builder,
+    schema: &Schema,
+    object: &Form<'_>,
+    doubt: &str,
+) -> Result<(), Malformed> {
+    let mut names = object.map().unwrap_or_default().iter().filter_map(|(field, _)| field.name());
+    if names.any(|name| !schema.names.contains(&name) && !HARMLESS.contains(&name)) {
+        builder.warn_separately(0, doubt);
+    }
+    check(builder, schema, object)
+}
+
 /// An unknown field may hold a result, or change the meaning of a request.
 fn warn_of_unknown(builder: &mut Builder, name: &str) {
     if !HARMLESS.contains(&name) {

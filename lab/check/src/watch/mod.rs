@@ -20,6 +20,7 @@ mod streams;
 
 use self::record::Record;
 use crate::budget::Budget;
+use crate::doubts::{UNKNOWN_IN_REQUEST, UNKNOWN_IN_WATCH, withheld_for};
 use crate::etcd::{DeleteRange, RangeEnd, Request, TxnOp};
 use crate::history::{Call, Datum, History, Outcome};
 pub use crate::verdict::WatchFinding;
@@ -62,6 +63,10 @@ pub(crate) fn check_within(history: &History, budget: &Budget<'_>) -> Vec<WatchF
     // This does not depend on watches: replies alone can show a renewal after a revocation.
     if history.operations.iter().any(leases::is_grant) {
         findings.push(WatchFinding { guarantee: "lease-timing", verdict: leases::check(history) });
+    }
+    let doubts = [UNKNOWN_IN_REQUEST, UNKNOWN_IN_WATCH];
+    if let Some(unknown) = doubts.into_iter().find_map(|doubt| withheld_for(history, doubt)) {
+        findings.iter_mut().for_each(|finding| finding.verdict = unknown.clone());
     }
     findings
 }

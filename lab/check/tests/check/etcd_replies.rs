@@ -46,3 +46,27 @@ fn a_lease_from_before_the_history_may_be_granted_again() {
     let refused_before = operation(0, 1, LEASED_PUT, REFUSED);
     assert_eq!(holds(&[&refused_before, &revoke, &grant]), Some(false));
 }
+
+const PUT: &str = r#"{"put":{"key":"x","value":"1"}}"#;
+const AT_2: &str = r#"{"revision":2}"#;
+
+/// An unknown field of a request may make a right reply look wrong, or a wrong one right.
+#[test]
+fn an_unknown_field_of_a_request_withholds_the_verdict() {
+    let put = operation(0, 1, PUT, AT_2);
+    let compare = r#"{"txn":{"compare":[{"key":"x","end":"y","target":"mod","to":2}]}}"#;
+    for (request, reply) in [
+        (r#"{"range":{"key":"x","min_mod_revision":3}}"#, r#"{"revision":2,"pairs":[]}"#),
+        (r#"{"put":{"key":"x","ignore_value":true}}"#, r#"{"revision":3}"#),
+        (compare, r#"{"revision":2,"succeeded":false}"#),
+    ] {
+        let lines = [&put[..], &operation(2, 3, request, reply)];
+        assert_eq!(decided(&lines, "linearizable"), None, "{request}");
+        assert_eq!(decided(&lines, "sequential"), None, "{request}");
+    }
+    let filtered = r#"{"watch":{"key":"x","revision":2,"filters":["noput"]},
+        "responses":[{"revision":2,"progress":true}]}"#;
+    let lines = [&put[..], &filtered.replace('\n', "")];
+    assert_eq!(decided(&lines, "bookmarkable"), None);
+    assert_eq!(decided(&lines, "linearizable"), Some(true));
+}

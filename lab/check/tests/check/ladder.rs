@@ -362,7 +362,7 @@ fn what_is_not_compared_is_named() {
     let put =
         r#"{"process":0,"start":0,"end":1,"request":{"put":{"key":"a"}},"reply":{"revision":2}}"#;
     for (count, is_right) in [(1, true), (2, false)] {
-        let list = r#""request":{"range":{"key":"a","end":"z","count_only":true}}"#;
+        let list = r#""request":{"range":{"key":"a","end":"z"}},"shard":1"#;
         let text = format!(
             r#"{put} {{"process":0,"start":2,"end":3,{list},"reply":{{"revision":2,"count":{count}}}}}"#
         );
@@ -371,10 +371,7 @@ fn what_is_not_compared_is_named() {
         assert_eq!(holds(&report, Level::Linearizable), Some(is_right));
         let warnings: Vec<&str> =
             report.warnings.iter().map(|warning| &warning.message[..]).collect();
-        assert!(
-            warnings[0].contains("count_only") && warnings[1].ends_with("pairs"),
-            "{warnings:?}"
-        );
+        assert!(warnings[0].contains("shard") && warnings[1].ends_with("pairs"), "{warnings:?}");
     }
 }
 
