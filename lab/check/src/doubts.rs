@@ -8,7 +8,8 @@
 //! Otherwise it *failed*, and certainly had no effect, or it *timed out*, and may have had one.
 
 use crate::etcd::{
-    self, COUNT_ONLY, Range, RangeReply, ReplyBody, Request, TxnOp, TxnReply, UNRECORDED,
+    self, COUNT_ONLY, Change, Previous, Range, RangeReply, ReplyBody, Request, TxnOp, TxnReply,
+    UNRECORDED, WatchStream,
 };
 use crate::history::{
     Access, AccessKind, Call, History, ModelKind, Operation, Outcome, Reply, Value, Warning,
@@ -150,6 +151,7 @@ pub(crate) fn unrecorded(history: &History) -> Vec<Warning> {
             _ => {}
         }
     }
+    history.watches.iter().for_each(|stream| lacking.in_stream(stream));
     let mut messages = Vec::new();
     if !lacking.0.is_empty() {
         let names = lacking.0.join(", ");
@@ -204,6 +206,14 @@ impl Lacking {
                 }
             }
             _ => {}
+        }
+    }
+
+    fn in_stream(&mut self, stream: &WatchStream) {
+        let wants_previous = stream.previous == Previous::Wanted;
+        for event in stream.responses.iter().flat_map(|response| &response.events) {
+            self.note(event.change != Change::Delete && event.created.is_none(), "created");
+            self.note(wants_previous && event.previous.is_none(), "previous");
         }
     }
 

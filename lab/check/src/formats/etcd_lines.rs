@@ -141,7 +141,14 @@ pub(super) fn reply(
     object: &Form<'_>,
     request: &mut Request,
 ) -> Result<Reply, Malformed> {
-    fields::check(builder, &fields::REPLY, object)?;
+    let compared: &[&str] = match request {
+        _ if object.get_some("error").is_some() => &["revision", "error"],
+        Request::Range(_) => &["revision", "pairs", "count"],
+        Request::Delete(_) => &["revision", "deleted"],
+        Request::Txn(_) => &["revision", "succeeded", "replies"],
+        _ => &["revision"],
+    };
+    fields::check_reply(builder, object, compared)?;
     let revision = number(object, "revision", 0)?;
     if let Some(error) = object.get_some("error") {
         // These three errors are definite answers, which can be checked: the revision was
@@ -183,7 +190,12 @@ fn txn_reply(
     step: Option<&mut TxnOp>,
 ) -> Result<TxnReply, Malformed> {
     let (name, body) = single_entry(form, EXPECTED_IN_TXN)?;
-    fields::check(builder, &fields::REPLY, body)?;
+    let compared: &[&str] = match name {
+        "range" => &["pairs", "count"],
+        "delete" => &["deleted"],
+        _ => &[],
+    };
+    fields::check_reply(builder, body, compared)?;
     Ok(match name {
         "range" => {
             let range = match step {

@@ -86,7 +86,7 @@ pub(super) const RANGE: Schema = Schema::new(&["key", "end", "revision", "limit"
 pub(super) const PUT: Schema = Schema::new(&["key", "value", "lease"]);
 pub(super) const COMPARE: Schema = Schema::new(&["key", "target", "result", "to"]);
 pub(super) const PAIR: Schema = Schema::new(&["key", "value", "create", "mod", "version", "lease"]);
-pub(super) const REPLY: Schema =
+const REPLY: Schema =
     Schema::new(&["revision", "pairs", "count", "deleted", "succeeded", "replies", "error"]);
 pub(super) const LEASE_GRANT: Schema = Schema::new(&["id", "ttl"]);
 pub(super) const LEASE_ID: Schema = Schema::new(&["id"]);
@@ -158,6 +158,28 @@ pub(super) fn check_request(
         builder.warn_separately(0, doubt);
     }
     check(builder, schema, object)
+}
+
+/// Warns of each field among `names` that an object has, because nothing compares it there.
+pub(super) fn warn_of_uncompared(builder: &mut Builder, object: &Form<'_>, names: &[&str]) {
+    for name in names.iter().filter(|name| object.get_some(name).is_some()) {
+        let message = format!(
+            "the field {name:?} does not belong to this kind of reply, and was not compared"
+        );
+        builder.warn_separately(0, &message);
+    }
+}
+
+/// Like [`check`], for a reply of etcd's store whose kind has only the fields `compared`.
+pub(super) fn check_reply(
+    builder: &mut Builder,
+    object: &Form<'_>,
+    compared: &[&str],
+) -> Result<(), Malformed> {
+    for name in REPLY.names.iter().filter(|name| !compared.contains(name)) {
+        warn_of_uncompared(builder, object, &[name]);
+    }
+    check(builder, &REPLY, object)
 }
 
 /// An unknown field may hold a result, or change the meaning of a request.

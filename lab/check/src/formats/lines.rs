@@ -214,7 +214,13 @@ impl<'a> LineBuffer<'a> {
         }
         self.field_checker.check(&mut self.builder, object)?;
         let common = self.parse_common_fields(object, line)?;
-        match object.get_some("request") {
+        let request = object.get_some("request");
+        if common.status == Status::Ok {
+            let uncompared: &[&str] =
+                if request.is_some() { &["error", "value", "result"] } else { &["error", "reply"] };
+            fields::warn_of_uncompared(&mut self.builder, object, uncompared);
+        }
+        match request {
             Some(request) => self.add_etcd_operation(common, request, object.get_some("reply")),
             None => self.add_pending_operation(common, object, text),
         }

@@ -70,3 +70,32 @@ fn an_unknown_field_of_a_request_withholds_the_verdict() {
     assert_eq!(decided(&lines, "bookmarkable"), None);
     assert_eq!(decided(&lines, "linearizable"), Some(true));
 }
+
+fn warnings(lines: &[&str]) -> String {
+    let report = Assessment::of(&recording(lines), &Budget::default()).report;
+    report.warnings.into_iter().map(|warning| warning.message + "\n").collect()
+}
+
+/// A watch of the key of [`PUT`], whose event lacks `created` and `previous`.
+const WATCH: &str = concat!(
+    r#"{"watch":{"key":"x","previous":true},"responses":[{"time":1,"revision":2,"#,
+    r#""events":[{"type":"put","key":"x","value":"1","revision":2}]}]}"#,
+    "\n"
+);
+
+#[test]
+fn a_field_that_is_not_compared_is_named() {
+    let txn = format!(r#"{{"txn":{{"then":[{PUT}]}}}}"#);
+    let failed_read = r#"{"process":0,"start":0,"end":1,"f":"read","value":null,"error":"lost"}"#;
+    for (line, name) in [
+        (operation(0, 1, PUT, r#"{"revision":2,"pairs":[]}"#), "pairs"),
+        (operation(0, 1, r#"{"delete":{"key":"x"}}"#, r#"{"deleted":0,"count":3}"#), "count"),
+        (operation(0, 1, &txn, r#"{"replies":[{"put":{"deleted":1}}]}"#), "deleted"),
+        (failed_read.to_string(), "error"),
+    ] {
+        assert!(warnings(&[&line]).contains(&format!("{name:?} does not belong")), "{line}");
+    }
+    let put = operation(0, 1, PUT, AT_2);
+    assert_eq!(warnings(&[&put]), "");
+    assert!(warnings(&[&put, WATCH]).contains("not compared: created, previous"));
+}
