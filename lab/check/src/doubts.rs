@@ -160,7 +160,9 @@ pub(crate) fn unrecorded(history: &History) -> Vec<Warning> {
     if history.model == ModelKind::Etcd {
         if let Origin::Unknown(revision) = revisions::origin(history) {
             messages.push(format!(
-                "the store had data up to revision {revision}; those keys are compared only from their first read on"
+                "the store had data up to revision {revision}; such a key is compared only after it \
+                 is written or read at a revision from {revision} on; until then, counts and \
+                 comparisons that depend on it are not compared"
             ));
         } else if history.operations.is_empty() {
             messages.push(

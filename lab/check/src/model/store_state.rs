@@ -425,11 +425,12 @@ impl Store {
         for rank in ranks {
             let pair = pairs.next_if(|pair| pair.key == names.keys()[rank]);
             let is_before_limit = is_complete || pairs.peek().is_some();
-            let then = if revision < self.unknown_until {
-                Some(&Slot::Unknown)
-            } else {
-                replaced.get(&rank)
-            };
+            let then = replaced.get(&rank);
+            // Before the history, only a pair that has not changed since then is known.
+            let is_known = revision >= self.unknown_until
+                || matches!(then.unwrap_or(&self.slots[rank]),
+                    Slot::Present(entry) if (1..=revision).contains(&entry.modified));
+            let then = if is_known { then } else { Some(&Slot::Unknown) };
             let learned = match (then.unwrap_or(&self.slots[rank]), pair) {
                 (Slot::Present(entry), None) if is_before_limit => {
                     let written = entry.modified;

@@ -14,7 +14,7 @@
 //! deleted it, the lease ended early.
 //!
 //! An ID may be granted again once its lease has ended. So a renewal counts against a deletion only
-//! if it cannot belong to such a later lease.
+//! if it cannot belong to such a later lease. A second grant also shows that the first lease ended.
 //!
 //! The history's times must be nanoseconds. How late a lease may end is not checked, because etcd
 //! does not bound that. The check makes two passes over the operations and one over the events, and
@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use hashbrown::HashMap;
 
 use crate::etcd::{Change, Put, RangeEnd, ReplyBody, Request, TxnOp};
-use crate::history::{Call, History, Key, Operation, Outcome, Reply, Time};
+use crate::history::{Call, Clock, History, Key, Operation, Outcome, Reply, Time};
 use crate::verdict::{Evidence, Verdict};
 
 const NANOSECONDS_PER_SECOND: i64 = 1_000_000_000;
@@ -63,6 +63,9 @@ pub(super) fn check(history: &History) -> Verdict {
             return Verdict::Violated(evidence);
         }
         if let Some(evidence) = refused_early(history, id, &lease) {
+            return Verdict::Violated(evidence);
+        }
+        if let Some(evidence) = granted_twice(history, id, &lease) {
             return Verdict::Violated(evidence);
         }
         for (_, &deletion) in deletions.range((id, i64::MIN)..=(id, i64::MAX)) {
@@ -171,6 +174,33 @@ fn refused_early(history: &History, id: i64, lease: &Lease) -> Option<Evidence> 
                 format!("lease {id} was reported as missing {early} ns before it can have expired");
             return Some(Evidence {
                 operations: vec![renewal, refusal],
+                reason,
+                ..Evidence::default()
+            });
+        }
+    }
+    None
+}
+
+/// Evidence of two successful grants of an ID, between which the lease cannot have ended.
+fn granted_twice(history: &History, id: i64, lease: &Lease) -> Option<Evidence> {
+    // The ID 0 leaves the choice to the server.
+    if id == 0 || history.clock != Clock::Shared {
+        return None;
+    }
+    let at = |position: u32| &history.operations[position as usize];
+    let granted = lease.grants.iter().filter(|&&(grant, _)| succeeded(at(grant)));
+    for (&(first, first_ttl), &(second, second_ttl)) in granted.clone().zip(granted.skip(1)) {
+        // Either grant may have taken effect first, so only the shorter TTL is certain.
+        let ttl = first_ttl.min(second_ttl);
+        let end = at(first).invoked.saturating_add(ttl.saturating_mul(NANOSECONDS_PER_SECOND));
+        let completed = at(first).completed.max(at(second).completed);
+        let may_be_between =
+            |&other: &u32| !at(other).precedes(at(first)) && at(other).invoked <= completed;
+        if completed < end && !lease.revocations.iter().any(may_be_between) {
+            let reason = format!("lease {id} was granted again before it can have expired");
+            return Some(Evidence {
+                operations: vec![first, second],
                 reason,
                 ..Evidence::default()
             });

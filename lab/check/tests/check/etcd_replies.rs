@@ -99,3 +99,31 @@ fn a_field_that_is_not_compared_is_named() {
     assert_eq!(warnings(&[&put]), "");
     assert!(warnings(&[&put, WATCH]).contains("not compared: created, previous"));
 }
+
+/// Only a revocation or the end of its time to live frees the ID of a lease.
+#[test]
+fn a_live_lease_is_not_granted_again() {
+    let grant = |start| operation(start, start + 1, GRANT, AT_40);
+    let holds = |lines: &[&str]| decided(lines, "lease-timing");
+    assert_eq!(holds(&[&grant(0), &grant(4_000_000_000)]), Some(false));
+    assert_eq!(holds(&[&grant(0), &grant(5_000_000_000)]), Some(true));
+    assert_eq!(holds(&[&grant(0), &operation(2, 3, REVOKE, AT_40), &grant(4)]), Some(true));
+    let timed_out = format!("{{\"process\":0,\"start\":0,\"request\":{REVOKE}}}\n");
+    assert_eq!(holds(&[&timed_out, &grant(2), &grant(4)]), Some(true));
+}
+
+/// A pair from before the history is known at every revision since it was written.
+#[test]
+fn an_old_pair_is_compared_at_old_revisions() {
+    let read = |start, revision: u32, value: &str, modified: u32| {
+        let request = format!(r#"{{"range":{{"key":"x","revision":{revision}}}}}"#);
+        let pair = format!(r#"{{"key":"x","value":"{value}","mod":{modified}}}"#);
+        operation(start, start + 1, &request, &format!(r#"{{"revision":40,"pairs":[{pair}]}}"#))
+    };
+    let holds = |old: String| decided(&[&read(0, 0, "new", 20), &old], "linearizable");
+    assert_eq!(holds(read(2, 20, "new", 20)), Some(true));
+    assert_eq!(holds(read(2, 19, "old", 7)), Some(true));
+    assert_eq!(holds(read(2, 20, "old", 7)), Some(false));
+    assert_eq!(holds(read(2, 30, "other", 20)), Some(false));
+    assert!(warnings(&[&read(0, 0, "new", 20)]).contains("counts and comparisons"));
+}
