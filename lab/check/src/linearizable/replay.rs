@@ -19,6 +19,9 @@ use crate::history::{Call, History, Reply};
 use crate::model::store::{Mismatch, Names, Origin, Slot, Store};
 use crate::verdict::{Evidence, Exhausted, Limit, Verdict, Witness};
 
+/// One step may read all keys, so the deadline is checked more often than in a search.
+const STEPS_BETWEEN_CLOCK_READS: u64 = 64;
+
 /// What a replay requires of the watch streams.
 pub(crate) struct Watching<'a> {
     /// The revision that the store must reach, because a stream has seen it.
@@ -77,6 +80,9 @@ pub(super) struct Replay<'a> {
     rejection: Option<Evidence>,
     /// The operations and candidates that were tried. The budget limits this count.
     pub(super) steps: u64,
+    /// The step at which to read the clock next, and the limit that has stopped a group halfway.
+    next_look: u64,
+    interruption: Option<Limit>,
 }
 
 impl<'a> Replay<'a> {
@@ -106,6 +112,8 @@ impl<'a> Replay<'a> {
             old_leases: HashSet::default(),
             rejection: None,
             steps: 0,
+            next_look: STEPS_BETWEEN_CLOCK_READS,
+            interruption: None,
         }
     }
 
@@ -144,8 +152,7 @@ impl<'a> Replay<'a> {
                 // The copies of the store in the choices take most of the memory.
                 let memory = self.choices.len() * self.history.keys.len() * size_of::<Slot>();
                 if let Some(limit) = budget.over(self.steps, memory) {
-                    let progress = format!("replayed up to revision {}", store.revision);
-                    return Verdict::Unknown(Exhausted { limit, progress });
+                    return stopped(limit, &store);
                 }
                 budget.watcher.progress("revisions", group as u64, self.groups.len() as u64);
             }
@@ -154,8 +161,11 @@ impl<'a> Replay<'a> {
             let result = if has_replayed_all {
                 self.finish(&mut store)
             } else {
-                self.replay_group(&mut store, group)
+                self.replay_group(&mut store, group, budget)
             };
+            if let Some(limit) = self.interruption {
+                return stopped(limit, &store);
+            }
             let failure = match result {
                 Ok(()) if has_replayed_all => {
                     return Verdict::Holds(Witness { order: std::mem::take(&mut self.order) });
@@ -190,7 +200,12 @@ impl<'a> Replay<'a> {
     }
 
     /// Fills the gaps before the group at `index`, and replays the group.
-    fn replay_group(&mut self, store: &mut Store, index: usize) -> Result<(), Evidence> {
+    fn replay_group(
+        &mut self,
+        store: &mut Store,
+        index: usize,
+        budget: &Budget<'_>,
+    ) -> Result<(), Evidence> {
         let members = self.members;
         let first = members[0];
         // Unless a member certainly created the group's revision, that revision is a gap too.
@@ -199,6 +214,13 @@ impl<'a> Replay<'a> {
             self.fill_gap(store, index)?;
         }
         for &Ranked { operation, role, revision } in members {
+            if self.steps >= self.next_look {
+                self.next_look = self.steps + STEPS_BETWEEN_CLOCK_READS;
+                self.interruption = budget.over(0, 0);
+                if self.interruption.is_some() {
+                    return Ok(());
+                }
+            }
             // A member may have filled the last gap, and a compaction may have explained a refusal.
             if self.is_placed[operation as usize] {
                 continue;
@@ -542,6 +564,11 @@ impl<'a> Replay<'a> {
         );
         Evidence { operations, reason, ..Evidence::default() }
     }
+}
+
+fn stopped(limit: Limit, store: &Store) -> Verdict {
+    let progress = format!("replayed up to revision {}", store.revision);
+    Verdict::Unknown(Exhausted { limit, progress })
 }
 
 /// The evidence that two operations both changed the store, but report the same revision.

@@ -127,3 +127,13 @@ fn an_old_pair_is_compared_at_old_revisions() {
     assert_eq!(holds(read(2, 30, "other", 20)), Some(false));
     assert!(warnings(&[&read(0, 0, "new", 20)]).contains("counts and comparisons"));
 }
+
+#[test]
+fn the_deadline_stops_the_reads_of_one_revision() {
+    let read = |n: u64| operation(2 * n, 2 * n + 1, r#"{"range":{"key":"x"}}"#, AT_40);
+    let history = recording(&[&(0..200).map(read).collect::<String>()]).history;
+    let expired = Budget { deadline: Some(std::time::Duration::ZERO), ..Budget::default() };
+    for (budget, expected) in [(Budget::default(), Some(true)), (expired, None)] {
+        assert_eq!(synod_check::linearizable::check(&history, &budget).0.decided(), expected);
+    }
+}
