@@ -171,6 +171,11 @@ fn detect_json(content: &[u8]) -> Format {
     if has("synod") || types.is_empty() {
         return Format::Synod;
     }
+    // In a watch line, the types are those of its changes.
+    let is_change = ["\"put\"", "\"delete\""].iter().any(|name| types[0].starts_with(name));
+    if is_change && has("responses") {
+        return Format::Synod;
+    }
     // Our operations may have a `type` too, but it is never `invoke`, and they always have a
     // `start`. So `invoke` proves an event, even if its value happens to have a field `start`.
     let is_invoke = types.iter().any(|value| value.starts_with("\"invoke\""));

@@ -137,3 +137,8 @@ fn the_deadline_stops_the_reads_of_one_revision() {
         assert_eq!(synod_check::linearizable::check(&history, &budget).0.decided(), expected);
     }
 }
+
+#[test]
+fn a_watch_may_be_the_first_line() {
+    assert_eq!(decided(&[WATCH, &operation(0, 1, PUT, AT_2)], "reliable"), Some(true));
+}
