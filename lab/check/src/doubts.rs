@@ -18,6 +18,7 @@ use crate::history::{
 use crate::linearizable::revisions;
 use crate::model::store::Origin;
 use crate::verdict::{Exhausted, Limit, Verdict};
+use crate::watch;
 
 /// From this many attempts on, it is taken to be no accident that none of them succeeded. A smaller
 /// number would cast doubt on short examples that have a failed operation or two.
@@ -130,7 +131,12 @@ fn none_succeeded(attempts: usize, group: &str) -> Option<String> {
     Some(format!("none of the {attempts} {group} succeeded"))
 }
 
-/// Warnings that name what was not compared because the history lacks it.
+const UNCOMPARED_IN_WATCHES: &str = "the arrival times of watch events are not compared with \
+    writes and reads, and the header revision of a response with events may be too high";
+const UNCOMPARED_IN_LEASES: &str =
+    "a lease that ends early is not detected if only reads show the loss of its keys";
+
+/// Warnings that name what was not compared, because the history lacks it or no check covers it.
 pub(crate) fn unrecorded(history: &History) -> Vec<Warning> {
     let mut lacking = Lacking::default();
     for operation in &history.operations {
@@ -160,8 +166,8 @@ pub(crate) fn unrecorded(history: &History) -> Vec<Warning> {
     if history.model == ModelKind::Etcd {
         if let Origin::Unknown(revision) = revisions::origin(history) {
             messages.push(format!(
-                "the store had data up to revision {revision}; such a key is compared only after it \
-                 is written or read at a revision from {revision} on; until then, counts and \
+                "the store had data up to revision {revision}; such a key is compared only after \
+                 it is written or read at a revision from {revision} on; until then, counts and \
                  comparisons that depend on it are not compared"
             ));
         } else if history.operations.is_empty() {
@@ -169,6 +175,12 @@ pub(crate) fn unrecorded(history: &History) -> Vec<Warning> {
                 "no request is recorded, so events are compared only with one another".into(),
             );
         }
+    }
+    if !history.watches.is_empty() && !history.operations.is_empty() {
+        messages.push(UNCOMPARED_IN_WATCHES.into());
+    }
+    if history.operations.iter().any(watch::is_grant) {
+        messages.push(UNCOMPARED_IN_LEASES.into());
     }
     let warning = |message| Warning { kind: WarningKind::Assumption, line: 0, message, count: 1 };
     messages.into_iter().map(warning).collect()

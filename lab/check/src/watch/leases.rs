@@ -78,7 +78,7 @@ pub(super) fn check(history: &History) -> Verdict {
 }
 
 /// Whether an operation asks for a new lease, whatever its outcome.
-pub(super) fn is_grant(operation: &Operation) -> bool {
+pub(crate) fn is_grant(operation: &Operation) -> bool {
     let Call::Etcd(request) = &operation.call else { return false };
     matches!(**request, Request::LeaseGrant { .. })
 }

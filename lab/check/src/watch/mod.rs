@@ -18,6 +18,7 @@ mod log;
 mod record;
 mod streams;
 
+pub(crate) use self::leases::is_grant;
 use self::record::Record;
 use crate::budget::Budget;
 use crate::doubts::{UNKNOWN_IN_REQUEST, UNKNOWN_IN_WATCH, withheld_for};
@@ -61,7 +62,7 @@ pub(crate) fn check_within(history: &History, budget: &Budget<'_>) -> Vec<WatchF
         withhold_for_double_changes(history, &mut findings);
     }
     // This does not depend on watches: replies alone can show a renewal after a revocation.
-    if history.operations.iter().any(leases::is_grant) {
+    if history.operations.iter().any(is_grant) {
         findings.push(WatchFinding { guarantee: "lease-timing", verdict: leases::check(history) });
     }
     let doubts = [UNKNOWN_IN_REQUEST, UNKNOWN_IN_WATCH];

@@ -142,3 +142,9 @@ fn the_deadline_stops_the_reads_of_one_revision() {
 fn a_watch_may_be_the_first_line() {
     assert_eq!(decided(&[WATCH, &operation(0, 1, PUT, AT_2)], "reliable"), Some(true));
 }
+
+#[test]
+fn the_limits_of_the_checks_of_watches_and_leases_are_named() {
+    assert!(warnings(&[&operation(5, 6, PUT, AT_2), WATCH]).contains("arrival times"));
+    assert!(warnings(&[&operation(0, 1, GRANT, AT_2)]).contains("only reads show"));
+}
