@@ -8,7 +8,8 @@
 //! Otherwise it *failed*, and certainly had no effect, or it *timed out*, and may have had one.
 
 use crate::etcd::{
-    self, COUNT_ONLY, Range, RangeReply, ReplyBody, Request, TxnOp, TxnReply, UNRECORDED,
+    self, COUNT_ONLY, Change, Previous, Range, RangeReply, ReplyBody, Request, TxnOp, TxnReply,
+    UNRECORDED, WatchStream,
 };
 use crate::history::{
     Access, AccessKind, Call, History, ModelKind, Operation, Outcome, Reply, Value, Warning,
@@ -16,6 +17,8 @@ use crate::history::{
 };
 use crate::linearizable::revisions;
 use crate::model::store::Origin;
+use crate::verdict::{Exhausted, Limit, Verdict};
+use crate::watch;
 
 /// From this many attempts on, it is taken to be no accident that none of them succeeded. A smaller
 /// number would cast doubt on short examples that have a failed operation or two.
@@ -24,6 +27,17 @@ const CONCLUSIVE_ATTEMPTS: usize = 4;
 /// A history gets a warning if at most one of this many operations succeeded. Tests with faults
 /// always have some failures, so only an extreme share deserves a warning.
 const ATTEMPTS_PER_SUCCESS: usize = 10;
+
+/// An importer's warnings about a field that may change what the store must answer.
+pub(crate) const UNKNOWN_IN_REQUEST: &str = "a request has a field that the model does not know";
+pub(crate) const UNKNOWN_IN_WATCH: &str = "a watch has a field that the model does not know";
+
+/// An unknown verdict if the history has the warning `doubt`.
+pub(crate) fn withheld_for(history: &History, doubt: &str) -> Option<Verdict> {
+    let warning = history.warnings.iter().find(|warning| warning.message == doubt)?;
+    let progress = warning.message.clone();
+    Some(Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress }))
+}
 
 fn is_read(access: &Access) -> bool {
     matches!(access.kind, AccessKind::Read(_) | AccessKind::ReadList(_))
@@ -117,7 +131,12 @@ fn none_succeeded(attempts: usize, group: &str) -> Option<String> {
     Some(format!("none of the {attempts} {group} succeeded"))
 }
 
-/// Warnings that name what was not compared because the history lacks it.
+const UNCOMPARED_IN_WATCHES: &str = "the arrival times of watch events are not compared with \
+    writes and reads, and the header revision of a response with events may be too high";
+const UNCOMPARED_IN_LEASES: &str =
+    "a lease that ends early is not detected if only reads show the loss of its keys";
+
+/// Warnings that name what was not compared, because the history lacks it or no check covers it.
 pub(crate) fn unrecorded(history: &History) -> Vec<Warning> {
     let mut lacking = Lacking::default();
     for operation in &history.operations {
@@ -138,6 +157,7 @@ pub(crate) fn unrecorded(history: &History) -> Vec<Warning> {
             _ => {}
         }
     }
+    history.watches.iter().for_each(|stream| lacking.in_stream(stream));
     let mut messages = Vec::new();
     if !lacking.0.is_empty() {
         let names = lacking.0.join(", ");
@@ -146,13 +166,21 @@ pub(crate) fn unrecorded(history: &History) -> Vec<Warning> {
     if history.model == ModelKind::Etcd {
         if let Origin::Unknown(revision) = revisions::origin(history) {
             messages.push(format!(
-                "the store had data up to revision {revision}; those keys are compared only from their first read on"
+                "the store had data up to revision {revision}; such a key is compared only after \
+                 it is written or read at a revision from {revision} on; until then, counts and \
+                 comparisons that depend on it are not compared"
             ));
         } else if history.operations.is_empty() {
             messages.push(
                 "no request is recorded, so events are compared only with one another".into(),
             );
         }
+    }
+    if !history.watches.is_empty() && !history.operations.is_empty() {
+        messages.push(UNCOMPARED_IN_WATCHES.into());
+    }
+    if history.operations.iter().any(watch::is_grant) {
+        messages.push(UNCOMPARED_IN_LEASES.into());
     }
     let warning = |message| Warning { kind: WarningKind::Assumption, line: 0, message, count: 1 };
     messages.into_iter().map(warning).collect()
@@ -192,6 +220,14 @@ impl Lacking {
                 }
             }
             _ => {}
+        }
+    }
+
+    fn in_stream(&mut self, stream: &WatchStream) {
+        let wants_previous = stream.previous == Previous::Wanted;
+        for event in stream.responses.iter().flat_map(|response| &response.events) {
+            self.note(event.change != Change::Delete && event.created.is_none(), "created");
+            self.note(wants_previous && event.previous.is_none(), "previous");
         }
     }
 

@@ -11,13 +11,16 @@
 
 use hashbrown::HashSet;
 
-use super::gaps::{Candidate, Clues};
+use super::gaps::{Candidate, Clues, attached_leases};
 use super::ranking::{Binds, Ranked, Ranking, Role};
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
 use crate::etcd::{self, ReplyBody, Request};
 use crate::history::{Call, History, Reply};
 use crate::model::store::{Mismatch, Names, Origin, Slot, Store};
 use crate::verdict::{Evidence, Exhausted, Limit, Verdict, Witness};
+
+/// One step may read all keys, so the deadline is checked more often than in a search.
+const STEPS_BETWEEN_CLOCK_READS: u64 = 64;
 
 /// What a replay requires of the watch streams.
 pub(crate) struct Watching<'a> {
@@ -69,10 +72,17 @@ pub(super) struct Replay<'a> {
     /// Whether an alternative was ever left untried, such as the other branch of a transaction whose
     /// comparison depends on unknown contents.
     pub(super) has_guessed: bool,
+    /// The leases that were taken not to exist before their first recorded grant.
+    pub(super) new_leases: HashSet<i64, foldhash::fast::FixedState>,
+    /// The leases for which a reply has contradicted that. They may be from before the history.
+    pub(super) old_leases: HashSet<i64, foldhash::fast::FixedState>,
     /// The last failure of a candidate that did create its revision.
     rejection: Option<Evidence>,
     /// The operations and candidates that were tried. The budget limits this count.
     pub(super) steps: u64,
+    /// The step at which to read the clock next, and the limit that has stopped a group halfway.
+    next_look: u64,
+    interruption: Option<Limit>,
 }
 
 impl<'a> Replay<'a> {
@@ -98,13 +108,31 @@ impl<'a> Replay<'a> {
             was_held_back: HashSet::default(),
             choices: Vec::new(),
             has_guessed: false,
+            new_leases: HashSet::default(),
+            old_leases: HashSet::default(),
             rejection: None,
             steps: 0,
+            next_look: STEPS_BETWEEN_CLOCK_READS,
+            interruption: None,
         }
     }
 
     /// Replays the history from `origin`, the state of the store when the history began.
     pub(super) fn run(mut self, origin: Origin, budget: &Budget<'_>) -> Verdict {
+        loop {
+            let old_before = self.old_leases.len();
+            let verdict = self.attempt(origin, budget);
+            if verdict.decided() == Some(true) || self.old_leases.len() == old_before {
+                return verdict;
+            }
+            let Replay { history, ranking, clues, binds, watching, old_leases, steps, .. } = self;
+            let restarted = Replay::new(history, ranking, clues, binds, watching);
+            self = Replay { old_leases, steps, ..restarted };
+        }
+    }
+
+    /// One replay, with the `old_leases` that earlier attempts have found.
+    fn attempt(&mut self, origin: Origin, budget: &Budget<'_>) -> Verdict {
         let mut store = Store::for_history(&self.names, origin);
         // A new store has no change at its first revision, so no event of it is right.
         if origin == Origin::Fresh
@@ -124,8 +152,7 @@ impl<'a> Replay<'a> {
                 // The copies of the store in the choices take most of the memory.
                 let memory = self.choices.len() * self.history.keys.len() * size_of::<Slot>();
                 if let Some(limit) = budget.over(self.steps, memory) {
-                    let progress = format!("replayed up to revision {}", store.revision);
-                    return Verdict::Unknown(Exhausted { limit, progress });
+                    return stopped(limit, &store);
                 }
                 budget.watcher.progress("revisions", group as u64, self.groups.len() as u64);
             }
@@ -134,10 +161,15 @@ impl<'a> Replay<'a> {
             let result = if has_replayed_all {
                 self.finish(&mut store)
             } else {
-                self.replay_group(&mut store, group)
+                self.replay_group(&mut store, group, budget)
             };
+            if let Some(limit) = self.interruption {
+                return stopped(limit, &store);
+            }
             let failure = match result {
-                Ok(()) if has_replayed_all => return Verdict::Holds(Witness { order: self.order }),
+                Ok(()) if has_replayed_all => {
+                    return Verdict::Holds(Witness { order: std::mem::take(&mut self.order) });
+                }
                 Ok(()) => {
                     group += 1;
                     continue;
@@ -168,7 +200,12 @@ impl<'a> Replay<'a> {
     }
 
     /// Fills the gaps before the group at `index`, and replays the group.
-    fn replay_group(&mut self, store: &mut Store, index: usize) -> Result<(), Evidence> {
+    fn replay_group(
+        &mut self,
+        store: &mut Store,
+        index: usize,
+        budget: &Budget<'_>,
+    ) -> Result<(), Evidence> {
         let members = self.members;
         let first = members[0];
         // Unless a member certainly created the group's revision, that revision is a gap too.
@@ -177,6 +214,13 @@ impl<'a> Replay<'a> {
             self.fill_gap(store, index)?;
         }
         for &Ranked { operation, role, revision } in members {
+            if self.steps >= self.next_look {
+                self.next_look = self.steps + STEPS_BETWEEN_CLOCK_READS;
+                self.interruption = budget.over(0, 0);
+                if self.interruption.is_some() {
+                    return Ok(());
+                }
+            }
             // A member may have filled the last gap, and a compaction may have explained a refusal.
             if self.is_placed[operation as usize] {
                 continue;
@@ -380,9 +424,22 @@ impl<'a> Replay<'a> {
     pub(super) fn replay_answered(&mut self, store: &mut Store, i: u32) -> Result<(), Evidence> {
         self.steps += 1;
         self.waiting.retain(|&other| other != i);
-        self.apply(store, i).map_err(|mismatch| self.wrong_reply(i, mismatch))?;
+        if let Err(mismatch) = self.apply(store, i) {
+            self.note_old_leases(store, i);
+            return Err(self.wrong_reply(i, mismatch));
+        }
         self.append(i);
         Ok(())
+    }
+
+    /// Notes the missing leases that the operation `i` needed, if they were taken to be new.
+    fn note_old_leases(&mut self, store: &Store, i: u32) {
+        let mut leases = match *self.request(i) {
+            Request::LeaseGrant { id, .. } | Request::LeaseRevoke { id } => vec![id],
+            _ => attached_leases(&self.history.operations[i as usize]),
+        };
+        leases.retain(|lease| store.is_revoked(*lease) && self.new_leases.contains(lease));
+        self.old_leases.extend(leases);
     }
 
     pub(super) fn append(&mut self, i: u32) {
@@ -507,6 +564,11 @@ impl<'a> Replay<'a> {
         );
         Evidence { operations, reason, ..Evidence::default() }
     }
+}
+
+fn stopped(limit: Limit, store: &Store) -> Verdict {
+    let progress = format!("replayed up to revision {}", store.revision);
+    Verdict::Unknown(Exhausted { limit, progress })
 }
 
 /// The evidence that two operations both changed the store, but report the same revision.
