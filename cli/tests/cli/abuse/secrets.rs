@@ -35,5 +35,7 @@ fn passwords_of_the_command_line_are_not_shown() {
         variables.contains("--log-level=debug") && !variables.contains("hunter2"),
         "{variables}"
     );
+    // The client port serves no pages here, so only an exit shows that the log is complete.
+    assert!(cluster.members[0].terminate().success());
     assert!(!cluster.members[0].log().contains("hunter2"));
 }
