@@ -34,6 +34,9 @@ pub trait Subject: Sized + 'static {
     /// A client's request.
     type Ask: Clone + Debug;
 
+    /// Whether the state machines can begin again from nothing within one run, as after a restore.
+    const ALLOWS_SECOND_HISTORY: bool = true;
+
     /// Creates the subject of one run.
     fn new(config: &Self::Config, plan: &Plan) -> Self;
 

@@ -37,18 +37,25 @@ const PROPERTY: &str = "a dead machine costs little time";
 /// What happens beside the dead machines.
 #[derive(Clone, Copy, Debug)]
 enum Day {
-    /// All machines lose power.
     PowerCut,
-    /// The same, and one machine has lost its identity file.
     LostIdentity,
-    /// One more machine is down for a while.
     Reboot,
-    /// A new machine is added.
     Join,
-    /// All machines lose their disks, and the cluster is founded again from a backup.
     Restore,
-    /// The leader's process is killed, and packets take long.
     DistantFailover,
+}
+
+impl Day {
+    fn story(self) -> &'static str {
+        match self {
+            Day::PowerCut => "all lose power",
+            Day::LostIdentity => "all lose power, and one loses its identity file",
+            Day::Reboot => "one of them is down for a while",
+            Day::Join => "a new machine joins",
+            Day::Restore => "all lose their disks, and are restored from a backup",
+            Day::DistantFailover => "the leader's process is killed while packets take long",
+        }
+    }
 }
 
 const DAYS: [Day; 6] =
@@ -70,9 +77,13 @@ impl<S: Subject> World<S> {
         }
         self.run_for(self.plan.answer);
         let day = DAYS[self.rng.below(DAYS.len() as u64) as usize];
+        if !self.can_happen(day) {
+            return;
+        }
         let Some(alive) = self.choose_majority(core, day) else { return };
         self.recorder.note(self.now, None, || {
-            TraceKind::Fault(format!("only {alive:?} stay alive, and then: {day:?}"))
+            let names = Vec::from_iter(alive.iter().map(|id| format!("{id:?}"))).join(", ");
+            TraceKind::Fault(format!("only {names} stay alive, and {}", day.story()))
         });
         match day {
             Day::PowerCut => self.cut_power(&alive),
@@ -84,6 +95,18 @@ impl<S: Subject> World<S> {
             Day::Join => self.join_beside_dead(&alive),
             Day::Restore => self.restore_beside_dead(&alive),
             Day::DistantFailover => self.fail_over_at_a_distance(&alive),
+        }
+    }
+
+    fn can_happen(&mut self, day: Day) -> bool {
+        match day {
+            Day::Join => self.has_requests(),
+            Day::Restore => {
+                let voters = self.voters();
+                let founders = self.nodes.iter().filter(|node| node.joined == JoinMethod::AtFirst);
+                S::ALLOWS_SECOND_HISTORY && founders.map(|node| node.id).eq(voters)
+            }
+            _ => true,
         }
     }
 
@@ -152,9 +175,6 @@ impl<S: Subject> World<S> {
 
     /// Adds a learner while all voters run. It starts when the minority is dead, and must serve.
     fn join_beside_dead(&mut self, alive: &[NodeId]) {
-        if !self.has_requests() {
-            return;
-        }
         let edit = self.addition(None, true, u64::MAX);
         let added = edit.member();
         // `start_added` leaves a machine alone that knows an address.
@@ -172,10 +192,6 @@ impl<S: Subject> World<S> {
 
     /// An empty directory stands for the backup.
     fn restore_beside_dead(&mut self, alive: &[NodeId]) {
-        let founders = self.nodes.iter().filter(|node| node.joined == JoinMethod::AtFirst);
-        if !founders.map(|node| node.id).eq(self.voters()) {
-            return;
-        }
         self.silence_all_but(alive);
         self.is_forked = true;
         for id in alive {

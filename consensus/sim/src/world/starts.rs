@@ -57,6 +57,16 @@ pub(super) fn stranger(to: NodeId, has_quorum: bool) -> Caller {
     Caller { cluster: !CLUSTER, to, greeting, dialled: DialledUrl::Foreign }
 }
 
+/// Names the kind of a decision, without its fields.
+fn describe(decision: &Decision) -> String {
+    let (verb, text) = match decision {
+        Ok(step) => ("decides its start", format!("{step:?}")),
+        Err(refusal) => ("refuses to start", format!("{refusal:?}")),
+    };
+    let kind = text.split(['(', ' ']).next().unwrap_or_default();
+    format!("{verb}: {kind}")
+}
+
 impl<S: Subject> World<S> {
     /// Returns how the machine's directory is opened, or `None` if its process waits or is refused.
     pub(super) fn decide_start(&mut self, id: NodeId) -> Option<DirectoryState> {
@@ -75,9 +85,7 @@ impl<S: Subject> World<S> {
             self.events.push(self.now + self.plan.election / 8, Event::Start { node: id });
             return None;
         }
-        self.recorder.note(self.now, Some(id), || {
-            TraceKind::Note(format!("decides its start: {decision:?}"))
-        });
+        self.recorder.note(self.now, Some(id), || TraceKind::Note(describe(&decision)));
         self.judge_start(id, &decision, &evidence);
         self.node(id).next_start = NextStart::Usual;
         match decision {

@@ -112,6 +112,9 @@ impl Subject for MachineSubject {
     type Machine = CheckedMachine;
     type Ask = Request;
 
+    // Every machine is compared with one reference, which cannot begin again.
+    const ALLOWS_SECOND_HISTORY: bool = false;
+
     fn new(setup: &Setup, plan: &Plan) -> Self {
         let reference = RefCell::new(Reference::new(setup.clone()));
         let mut commands = (setup.present.commands)();
