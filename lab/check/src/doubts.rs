@@ -18,7 +18,6 @@ use crate::history::{
 use crate::linearizable::revisions;
 use crate::model::store::Origin;
 use crate::verdict::{Exhausted, Limit, Verdict};
-use crate::watch;
 
 /// From this many attempts on, it is taken to be no accident that none of them succeeded. A smaller
 /// number would cast doubt on short examples that have a failed operation or two.
@@ -37,6 +36,12 @@ pub(crate) fn withheld_for(history: &History, doubt: &str) -> Option<Verdict> {
     let warning = history.warnings.iter().find(|warning| warning.message == doubt)?;
     let progress = warning.message.clone();
     Some(Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress }))
+}
+
+/// Whether an operation asks for a new lease, whatever its outcome.
+pub(crate) fn is_grant(operation: &Operation) -> bool {
+    let Call::Etcd(request) = &operation.call else { return false };
+    matches!(**request, Request::LeaseGrant { .. })
 }
 
 fn is_read(access: &Access) -> bool {
@@ -179,7 +184,7 @@ pub(crate) fn unrecorded(history: &History) -> Vec<Warning> {
     if !history.watches.is_empty() && !history.operations.is_empty() {
         messages.push(UNCOMPARED_IN_WATCHES.into());
     }
-    if history.operations.iter().any(watch::is_grant) {
+    if history.operations.iter().any(is_grant) {
         messages.push(UNCOMPARED_IN_LEASES.into());
     }
     let warning = |message| Warning { kind: WarningKind::Assumption, line: 0, message, count: 1 };

@@ -77,12 +77,6 @@ pub(super) fn check(history: &History) -> Verdict {
     Verdict::holds()
 }
 
-/// Whether an operation asks for a new lease, whatever its outcome.
-pub(crate) fn is_grant(operation: &Operation) -> bool {
-    let Call::Etcd(request) = &operation.call else { return false };
-    matches!(**request, Request::LeaseGrant { .. })
-}
-
 /// Whether a request about a lease was answered, and not with a refusal.
 fn succeeded(operation: &Operation) -> bool {
     match operation.reply() {

@@ -18,10 +18,9 @@ mod log;
 mod record;
 mod streams;
 
-pub(crate) use self::leases::is_grant;
 use self::record::Record;
 use crate::budget::Budget;
-use crate::doubts::{UNKNOWN_IN_REQUEST, UNKNOWN_IN_WATCH, withheld_for};
+use crate::doubts::{UNKNOWN_IN_REQUEST, UNKNOWN_IN_WATCH, is_grant, withheld_for};
 use crate::etcd::{DeleteRange, RangeEnd, Request, TxnOp};
 use crate::history::{Call, Datum, History, Outcome};
 pub use crate::verdict::WatchFinding;
