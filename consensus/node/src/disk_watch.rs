@@ -67,6 +67,16 @@ impl DiskWatch {
         }
     }
 
+    /// Leaves the time for which this member was paused out of the disk's delay. Otherwise a pause
+    /// during a write would lengthen the next election by four times its length.
+    pub(crate) fn excuse_pause(&mut self, now: Time, paused: Duration) {
+        if let Some(wait) = &mut self.wait {
+            wait.since = now.min(wait.since + paused);
+        }
+        // The end of the write may have been seen before the pause was.
+        self.last_wait = self.last_wait.saturating_sub(paused);
+    }
+
     /// When the disk counts as stalled, unless it completes a write before.
     pub(crate) fn stalls_at(&self, settings: &Settings) -> Option<Time> {
         self.wait.map(|wait| wait.since + settings.stall_after())
@@ -95,5 +105,27 @@ impl DiskWatch {
     fn recent_wait(&self, now: Time) -> Duration {
         let present = self.wait.map_or(Duration::ZERO, |wait| now.since(wait.since));
         if now < self.last_wait_counts_until { present.max(self.last_wait) } else { present }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_during_a_write_is_no_slow_disk() {
+        let millis = Duration::from_millis;
+        let settings = Settings::timed(millis(100), millis(1000));
+        let now = Time::ZERO + millis(4050);
+        for has_ended_first in [false, true] {
+            let mut watch = DiskWatch::default();
+            watch.observe(Time::ZERO, Lsn(1), Lsn::ZERO, &settings);
+            if has_ended_first {
+                watch.observe(now, Lsn(1), Lsn(1), &settings);
+            }
+            watch.excuse_pause(now, millis(4000));
+            watch.observe(now, Lsn(1), Lsn(1), &settings);
+            assert_eq!(watch.delay(now), millis(50));
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::cell::{Ref, RefCell};
 use std::time::Duration;
 
 use synod_core::outline::Layout;
-use synod_core::{Index, LineageHead, Lsn, Managed as _, PairStatus, Role, Time};
+use synod_core::{Hint, Index, LineageHead, Lsn, Managed as _, PairStatus, Role, Time};
 use synod_replica::{Opening, Replica};
 
 use super::Node;
@@ -109,7 +109,12 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             Effect::Record(write) => host.record(write),
             Effect::Report(report) => host.report(report),
             Effect::ReportAcceptedLoss => self.report_accepted_loss(),
-            Effect::Hint(hint) => self.replica.hint(now, hint),
+            Effect::Hint(hint) => {
+                if let Hint::Paused(paused) = hint {
+                    self.disk.excuse_pause(now, paused);
+                }
+                self.replica.hint(now, hint);
+            }
             Effect::SetGrant(grant) => {
                 self.replica.set_grant(now, grant);
                 self.is_flush_due = true;
