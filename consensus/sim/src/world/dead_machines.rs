@@ -217,7 +217,11 @@ impl<S: Subject> World<S> {
             self.expect_write_within(alive[0], self.plan.answer * ELECTIONS_MAX);
             return;
         };
-        let round_trip = self.rng.span(heartbeat, heartbeat * 4).min(timeout / 2);
+        // Without the failure detector, elections do not know the round trip. Only their random
+        // timeouts then end split votes, which needs a round trip far below the timeout.
+        let longest =
+            if self.plan.detection == Detection::Off { timeout / 10 } else { timeout / 2 };
+        let round_trip = self.rng.span(heartbeat, heartbeat * 4).min(longest);
         self.silence_all_but(&[alive, &[leader]].concat());
         self.set_latency(round_trip / 2);
         self.run_for(timeout * 3);
