@@ -124,7 +124,8 @@ impl SideAttempts {
         let has_sockets = self.dialler.identity.security.supplier.is_none();
         if took > CLOSED_PORT_BACKOFF_MAX && has_sockets && self.knocking.is_empty() {
             let knocking = knock(self.dialler.clone(), route.clone(), limit.get());
-            let (dialler, route) = (self.dialler.clone(), route.clone());
+            let dialler = self.dialler.clone();
+            let route = route.clone();
             self.knocking.spawn(async move { dialler.while_listed(&route, knocking).await.ok() });
         }
     }

@@ -33,7 +33,8 @@ pub async fn decide<W: Send + 'static>(
             let reply = engine.request(verified).await.map_err(stopping)?;
             // The leader has begun to add the applicant. Its further requests do not get here.
             if reply == MemberReply::Declined(Decline::Busy) {
-                let (remote, peer_urls) = (synod_net::page_caller(), applicant.peer_urls.join(","));
+                let remote = synod_net::page_caller();
+                let peer_urls = applicant.peer_urls.join(",");
                 tracing::info!(remote, member = %applicant.id, peer_urls, "audit: member admitted");
             }
             Ok(reply)

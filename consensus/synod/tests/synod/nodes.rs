@@ -182,7 +182,8 @@ async fn stored_addresses_do_not_turn_tls_off() {
 #[tokio::test]
 async fn tls_keeps_out_a_node_of_another_ca() {
     let site = Site::with_founders(3);
-    let (ours, theirs) = (certificates(&site, "ours"), certificates(&site, "theirs"));
+    let ours = certificates(&site, "ours");
+    let theirs = certificates(&site, "theirs");
     let start = async |id, [certificate, key, ca]: [_; 3], timeout| {
         let config =
             site.config(id).tls(certificate, key, ca).request_timeout(Duration::from_secs(timeout));

@@ -410,7 +410,8 @@ impl<'a> Replay<'a> {
     /// Executes an operation, and compares its reply if it has one. After a mismatch the store is
     /// of no further use.
     fn apply(&mut self, store: &mut Store, i: u32) -> Result<(), Mismatch> {
-        let (request, reply) = (self.request(i), self.reply(i));
+        let request = self.request(i);
+        let reply = self.reply(i);
         self.has_guessed |= store.must_guess(&self.names, request, reply);
         // With several grants of an ID, `waiting.rs` may give a request to the wrong lease.
         if let Request::LeaseGrant { id, .. } = request {
@@ -486,7 +487,8 @@ impl<'a> Replay<'a> {
         } else {
             // A choice takes its candidates from the end of the list.
             untried.reverse();
-            let (waiting, order_len) = (self.waiting.clone(), self.order.len());
+            let waiting = self.waiting.clone();
+            let order_len = self.order.len();
             self.choices.push(Choice { group, store: store.clone(), waiting, order_len, untried });
             self.try_next_candidate(store)
         };

@@ -343,7 +343,8 @@ impl Store {
         let succeeded = match (self.all_hold(names, &txn.compares), reported) {
             (Some(actual), Some(reported)) if actual != reported => {
                 let held = |holds: bool| if holds { "held" } else { "did not hold" };
-                let (said, was) = (held(reported), held(actual));
+                let said = held(reported);
+                let was = held(actual);
                 return Err(Mismatch(format!("it says that the comparison {said}, but it {was}")));
             }
             // If the comparison involves unknown contents, believe the reply.

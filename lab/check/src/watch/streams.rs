@@ -55,7 +55,8 @@ fn ordered(stream: &WatchStream) -> Option<String> {
         if let Some(event) = response.events.last()
             && (1..event.revision).contains(&response.revision)
         {
-            let (header, revision) = (response.revision, event.revision);
+            let header = response.revision;
+            let revision = event.revision;
             return Some(format!("a response at revision {header} has an event of {revision}"));
         }
     }

@@ -162,7 +162,8 @@ impl SimulatedStore {
 
     /// Reads one key of the list at `revision`.
     pub(super) fn page(&self, after: Option<u64>, revision: i64) -> Said {
-        let (key, range_end) = (page_start(after).into(), LIST_END.into());
+        let key = page_start(after).into();
+        let range_end = LIST_END.into();
         let request =
             RangeRequest { key, range_end, revision, limit: 1, ..RangeRequest::default() };
         let answer = match self.store.range(&request) {

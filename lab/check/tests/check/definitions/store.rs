@@ -79,7 +79,8 @@ pub(super) fn outcomes(model: ModelKind, state: &Json, op: &Op) -> Vec<(Json, Js
 
 fn of_one_key(model: ModelKind, now: Json, op: &Op) -> Vec<(Json, Json)> {
     use ModelKind::*;
-    let (argument, nothing) = (op.argument.clone(), Json::Null);
+    let argument = op.argument.clone();
+    let nothing = Json::Null;
     let mut elements = list(&now);
     let text = |json: &Json| json.as_str().unwrap_or("").to_string();
     let version = int(&now[0]);
@@ -157,7 +158,8 @@ pub(super) fn revision(state: &Json) -> i64 {
 }
 
 fn pairs_in(pairs: &Json, range: &Json) -> Vec<Json> {
-    let (first, end) = (range["key"].as_str(), range["end"].as_str());
+    let first = range["key"].as_str();
+    let end = range["end"].as_str();
     let is_inside = |key: Option<&str>| key == first || (first < key && key < end);
     let all = pairs.as_object().expect("pairs").values();
     all.filter(|pair| is_inside(pair["key"].as_str())).cloned().collect()
