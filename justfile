@@ -34,7 +34,7 @@ golden:
 
 # Generate the certificate chains again, and record which of them etcd admits (testdata/etcd/certificates); `programs` is a directory with etcd 3.7.4.
 record-certificates programs:
-    bench/certificate-chains > testdata/etcd/certificates/chains.json
+    testdata/etcd/certificates/generate > testdata/etcd/certificates/chains.json
     SYNOD_UPDATE=1 SYNOD_ETCD="$(realpath {{programs}})" cargo test --workspace --test cli tls::matrix::the_record_is_etcds -- --ignored
 
 # Write the tables of docs/reference/limits.md from the limits in the sources.
@@ -64,7 +64,7 @@ record-etcdctl programs:
 
 # Record what a real etcd does with every key of its configuration file; the tests replay it. Needs that etcd's source in Go's module cache.
 config-keys etcd:
-    bench/config-keys {{etcd}} "$(go env GOMODCACHE)"
+    testdata/etcd/record-config-keys {{etcd}} "$(go env GOMODCACHE)"
 
 # The static binary, the Debian package, the images and the chart, each tested, in target/release-VERSION (packages/README.md).
 release:

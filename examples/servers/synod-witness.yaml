@@ -1,5 +1,5 @@
 # Two members of Synod, and their witness as the third node, so that every fault hits the witness too.
-# `bench/witness seeds` sets WITNESS_COMMAND to put an S3 server in its place.
+# `tests/witness seeds` sets WITNESS_COMMAND to put an S3 server in its place.
 workload: lin-kv
 peer: $NODE=http://$ADDRESS:2380
 start: |

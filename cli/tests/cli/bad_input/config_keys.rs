@@ -1,5 +1,6 @@
-//! Every key of etcd's configuration file, in the forms that `bench/config-keys` tried with a real
-//! etcd: Synod starts with the same files, knows every key, and reads the same values.
+//! Every key of etcd's configuration file, in the forms that `testdata/etcd/record-config-keys`
+//! tried with a real etcd: Synod starts with the same files, knows every key, and reads the same
+//! values.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Two real members with `synod witness`. `bench/witness` has the buckets and the older release.
+//! Two real members with `synod witness`. `tests/witness` has the buckets and the older release.
 
 use std::fs;
 use std::process::{Command, Stdio};

@@ -1,5 +1,5 @@
 //! `synod serve --backup-url` and `synod backup`, with real members and a directory.
-//! `bench/backup-s3` covers S3.
+//! `tests/backup-s3` covers S3.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -1,6 +1,6 @@
-//! Synod against etcd's recorded answers, for every chain of `bench/certificate-chains`: presented
-//! at the client port, presented at the peer port, and presented by a peer that the member dials.
-//! `just record-certificates` records them.
+//! Synod against etcd's recorded answers, for every chain of `testdata/etcd/certificates/generate`:
+//! presented at the client port, presented at the peer port, and presented by a peer that the
+//! member dials. `just record-certificates` records them.
 
 use std::fs;
 

@@ -1,5 +1,5 @@
 // Package embed starts `synod serve` where Kubernetes' storage tests expect to start an embedded etcd. It exports the
-// names that those tests use, and nothing else. The script bench/kube-storage/run sets three variables for it:
+// names that those tests use, and nothing else. The script tests/kube-storage/run sets three variables for it:
 //
 //	SYNOD          the program to test
 //	SYNOD_RIG      the program synod-rig (lab/rig/src/main.rs), which starts and stops each server
