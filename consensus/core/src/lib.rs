@@ -28,6 +28,7 @@ mod effects;
 mod erased;
 mod input;
 mod lineage;
+pub mod link;
 mod machine;
 mod managed;
 mod members;

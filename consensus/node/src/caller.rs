@@ -5,9 +5,9 @@
 //! address this process has got since. Two installations of one manifest have the same member names
 //! and the same token, so only the peer URL that the caller dials tells the two apart.
 
+use synod_core::link::{Call, DialledUrl, Greeting};
 use synod_core::{NodeId, mutant};
 
-use crate::Greeting;
 use crate::mutants::Mutant;
 
 /// What answers at another member's address.
@@ -28,7 +28,7 @@ pub enum PeerReport {
     HasRun,
 }
 
-/// A member that dials this process's address.
+/// A [`Call`], with the rules that judge it.
 #[derive(Clone, Debug)]
 pub struct Caller {
     /// The caller's cluster ID.
@@ -41,15 +41,10 @@ pub struct Caller {
     pub dialled: DialledUrl,
 }
 
-/// Compares the peer URLs that a caller has for the member that it dials with this process's URLs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DialledUrl {
-    /// One of the URLs is this process's.
-    Own,
-    /// The URLs only resolve to this process's address.
-    Foreign,
-    /// The caller's release does not say what it dials.
-    Unstated,
+impl From<Call> for Caller {
+    fn from(Call { cluster, to, greeting, dialled }: Call) -> Caller {
+        Caller { cluster, to, greeting, dialled }
+    }
 }
 
 /// The identity of a starting process. The only founder of a cluster compares it with its callers.

@@ -7,33 +7,6 @@ use synod_core::{LineageHead, Wire, WireError, wire_enum, wire_struct};
 use crate::ExchangeCounts;
 use crate::runs::{PeerRecord, PromisedPosition, RunId};
 
-/// What a process says of itself when it connects.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Credentials {
-    /// The ID of the process, which is random for each run.
-    pub process: u64,
-    /// The random ID of the sender's data directory; zero if the directory has none.
-    pub directory: u64,
-    /// Whether the sender has applied a first mark, which gives its history an identity.
-    pub has_history: bool,
-    /// Whether an operator began the sender's history, by a restore or by forcing a new cluster.
-    pub is_restored: bool,
-    /// See [`Settings::founders_digest`](crate::Settings::founders_digest).
-    pub founders_digest: u64,
-    /// The ID of the receiver's data directory, as the sender remembers it; `None` if the sender
-    /// has no record of the receiver.
-    pub expected_directory: Option<u64>,
-    /// The [`name_digest`] of the receiver; zero if the sender knows no name for it.
-    pub expected_name: u64,
-    /// Whether the sender takes part in the protocol, and is connected to a majority that does.
-    pub has_quorum: bool,
-    /// The sender's exchanges with the receiver; `None` if its release does not count them.
-    pub exchanges: Option<ExchangeCounts>,
-    /// Whether the sender may have missed a forced recovery, so that it cannot vouch for the
-    /// cluster. It is false from older releases.
-    pub is_out_of_touch: bool,
-}
-
 /// Identifies a member across restores and replacements, which change its ID. Zero without a name.
 /// The upper 32 bits are the checksum of the cluster token, and the lower 32 bits are the checksum
 /// of the name.
@@ -121,18 +94,6 @@ pub(crate) enum ClaimVerdict {
     Accepted,
 }
 
-wire_struct!(Credentials {
-    process,
-    directory,
-    has_history,
-    is_restored,
-    founders_digest,
-    expected_directory,
-    expected_name,
-    has_quorum,
-    exchanges,
-    is_out_of_touch
-});
 wire_struct!(Claim {
     run,
     sequence,

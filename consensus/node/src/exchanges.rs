@@ -20,20 +20,8 @@
 
 use std::collections::BTreeMap;
 
-use synod_core::{NodeId, wire_struct};
-
-/// What a process tells a peer about their exchanges.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ExchangeCounts {
-    /// The sender's count for the receiver.
-    pub count: u64,
-    /// The receiver's process that the sender has heard last; zero if it has heard none.
-    pub echoed_process: u64,
-    /// The highest count that the sender has heard from that process.
-    pub echo: u64,
-}
-
-wire_struct!(ExchangeCounts { count, echoed_process, echo });
+use synod_core::NodeId;
+use synod_core::link::ExchangeCounts;
 
 /// The counts of one process with all its peers.
 ///

@@ -31,11 +31,9 @@
 //! | `roster`, `vacancy`, `checks` | members, addresses and feature levels; which changes are allowed |
 //! | `machine_watch` | how far the members' state machines have come |
 //! | `waiters`, `numbered`, `command_numbers` | waiting clients |
-//! | `message`, `beat`, `claim`, `exchanges`, `rejection` | what members send each other |
+//! | `message`, `beat`, `claim`, `exchanges` | what members send each other |
 //! | [`start`], `caller` | whether and how a process begins, before it has a node |
-//! | [`timers`] | how long a start waits on silence, and how often peers dial it |
 //! | `started_run`, `runs`, `forced`, `run_files` | what a directory records of its starts |
-//! | `routes` | which of a peer's several addresses to use |
 //! | `workers`, `disk_watch` | what the log and the snapshots write, and how long that takes |
 //!
 //! It knows core, replica and the log, and of the state machine only [`Application`].
@@ -66,9 +64,7 @@ mod pace;
 mod placement;
 mod quorum;
 mod read_replicas;
-mod rejection;
 mod roster;
-mod routes;
 mod run_files;
 mod runs;
 mod settings;
@@ -76,7 +72,6 @@ pub mod start;
 mod started_run;
 mod status;
 mod succession;
-pub mod timers;
 mod vacancy;
 mod view;
 mod waiters;
@@ -84,10 +79,9 @@ mod witness;
 pub mod workers;
 
 pub use beat::Beat;
-pub use caller::{Caller, DialledUrl, LoneFounder, PeerReport};
+pub use caller::{Caller, LoneFounder, PeerReport};
 pub use checks::MEMBERS_MAX;
-pub use claim::{Claim, Credentials, name_digest};
-pub use exchanges::ExchangeCounts;
+pub use claim::{Claim, name_digest};
 pub use failure::{Cause, Exclusion, Failure, Stop};
 pub use forced::ForcedRecovery;
 pub use host::{Application, Callers, DiskEvent, FoundingStep, Host, Report};
@@ -97,15 +91,17 @@ pub use message::{
 };
 pub use node::{Node, Place};
 pub use quorum::Quorum;
-pub use rejection::Rejection;
-pub use roster::{DialProgress, Greeting, KnownPeers, LinkEvent};
-pub use routes::RouteTable;
+pub use roster::KnownPeers;
 pub use run_files::{RunWrite, read_peer_records};
 pub use runs::{PeerRecord, PromisedPosition, RunId};
 pub use settings::{Detection, Settings};
 pub use started_run::{DirectoryState, RunError, StartedRun, first_command_number};
 pub use status::NodeStatus;
 pub use succession::manages_members;
+pub use synod_core::link::{
+    Credentials, DialProgress, DialledUrl, ExchangeCounts, Greeting, LinkEvent, Rejection,
+    RouteTable, timers,
+};
 pub use vacancy::Vacancy;
 pub use witness::carrier::{WitnessAnswer, WitnessOperation, WitnessPurpose, WitnessRequest};
 pub use witness::holder::{HolderActivity, HolderWatch};

@@ -12,11 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use synod_core::link::{Greeting, LinkEvent, Rejection};
 use synod_core::{Level, MemberAttributes, Members, NodeId, Time, mutant};
 
-use crate::claim::Credentials;
 use crate::mutants::Mutant;
-use crate::rejection::Rejection;
 use crate::witness::registration::WITNESS_KEY;
 use crate::{Quorum, Settings};
 
@@ -36,67 +35,6 @@ pub struct KnownPeers {
     /// The feature level that each peer has announced. A member with a witness has one more entry,
     /// under a key that no member has, with a number above all levels.
     pub levels: BTreeMap<NodeId, Level>,
-}
-
-/// What a peer of the same cluster says when it connects.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Greeting {
-    /// The peer.
-    pub from: NodeId,
-    /// The peer's URLs.
-    pub addresses: Vec<String>,
-    /// The feature level of the peer's release.
-    pub level: Level,
-    /// The peer's process and data directory; `None` if it compares no histories, as in older
-    /// releases.
-    pub credentials: Option<Credentials>,
-}
-
-/// A change of the connection that this member has opened to a peer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LinkEvent {
-    /// The peer has accepted the connection, and announced this level.
-    Up(Level),
-    /// The peer has answered a ping.
-    Answered,
-    /// The connection has closed.
-    Down,
-    /// The first attempt to open the connection again has failed.
-    Gone,
-    /// The peer refused the connection, because this member was removed.
-    Removed,
-    /// The peer refused the connection, because another process is connected as this member, or
-    /// because this process seems to be reverted or cloned.
-    Duplicate,
-    /// A restored cluster serves at the peer's address.
-    Superseded,
-}
-
-impl LinkEvent {
-    /// What it means to the member `me` that a peer refuses it with this [wire
-    /// text](Rejection::wire_text).
-    #[must_use]
-    pub fn of_refusal(me: NodeId, wire_text: &[u8]) -> Option<LinkEvent> {
-        match Rejection::from_wire_text(me, wire_text)? {
-            Rejection::Removed(_) => Some(Self::Removed),
-            Rejection::Duplicate(_) | Rejection::Reverted(_) => Some(Self::Duplicate),
-            Rejection::Superseded(_) => Some(Self::Superseded),
-            // The refused member only logs these reasons, and dials again.
-            Rejection::Unknown(_) | Rejection::Older(_) | Rejection::OtherFounders(_) => None,
-        }
-    }
-}
-
-/// What the attempts to connect to a peer have shown, while there is no connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DialProgress {
-    /// The peer has neither answered nor refused in good time. It may be far away, or its name
-    /// may not resolve at present.
-    Slow,
-    /// The network reports that the peer's host cannot be reached at present.
-    HostDown,
-    /// The peer or its host refuses the connection.
-    Absent,
 }
 
 /// An open connection.

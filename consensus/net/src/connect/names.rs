@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use dns_lookup::{AddrInfoHints, LookupErrorKind, SockType};
 use parking_lot::Mutex;
-use synod_node::timers::EARLIER_ADDRESSES_AFTER;
+use synod_core::link::timers::EARLIER_ADDRESSES_AFTER;
 use tokio::sync::watch;
 use tokio::time::timeout;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use synod_core::Wire;
-use synod_node::Rejection;
+use synod_core::link::Rejection;
 #[cfg(feature = "any-tls")]
 use synod_tls::socket::Socket;
 use tokio::io::AsyncReadExt;
@@ -194,7 +194,7 @@ async fn serve(
     // This precedes the check of the caller's address, which fails while the name servers are down.
     // A process without data would then miss its cluster, and create another one.
     if let Opening::Hello(hello) = &opening
-        && shared.inbound.intercept(&hello.caller(&shared.identity.addresses))
+        && shared.inbound.intercept(&hello.call(&shared.identity.addresses))
     {
         return Ok(());
     }
@@ -248,7 +248,7 @@ async fn admit(
         }
     } else if hello.from.cluster != identity.cluster {
         let (answer, judged) = oneshot::channel();
-        shared.inbound.other_cluster(hello.caller(&shared.identity.addresses), answer);
+        shared.inbound.other_cluster(hello.call(&shared.identity.addresses), answer);
         if let Ok(Err(rejection)) = judged.await {
             refusal = Some(Refusal::Rejected(rejection));
         }

@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use synod_node::timers::PING_EVERY;
+use synod_core::link::timers::PING_EVERY;
 use tokio::sync::{mpsc, oneshot};
 
 use super::stream::PeerStream;

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use bytes::{Bytes, BytesMut};
+use synod_core::link::Rejection;
 use synod_core::{Level, NodeId, Wire};
-use synod_node::Rejection;
 use tokio::io::AsyncReadExt;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::either::Either;

@@ -2,7 +2,7 @@
 //!
 //! The connecting member sends the preamble and a `Hello`; the other one answers `Welcome`, or
 //! `Refused` with a reason, which both log. The refused member acts on some reasons, so their bytes
-//! are fixed: see [`synod_node::Rejection`]. The preamble begins with a byte that no HTTP request
+//! are fixed: see [`synod_core::link::Rejection`]. The preamble begins with a byte that no HTTP request
 //! begins with, to tell the two apart on one port.
 //!
 //! Both announce their feature level where older releases ignore it: as one of the addresses of the
@@ -12,9 +12,9 @@
 
 use bytes::{Bytes, BytesMut};
 use synod_core::Level;
+use synod_core::link::{Call, Credentials, DialledUrl, Greeting};
 use synod_core::wire::{Reader, put_bytes, put_u64};
 use synod_core::{NodeId, Wire, WireError};
-use synod_node::{Caller, Credentials, DialledUrl, Greeting};
 
 use super::frame::{self, HELLO_BYTES_MAX, Kind};
 use crate::Address;
@@ -225,14 +225,14 @@ impl Hello {
     }
 
     /// The sender, as a process of any cluster with the peer URLs `own` sees it.
-    pub(super) fn caller(&self, own: &[Address]) -> Caller {
+    pub(super) fn call(&self, own: &[Address]) -> Call {
         let is_own = |url: &str| url.parse().is_ok_and(|url| own.contains(&url));
         let dialled = match self.dialled_urls() {
             Some(urls) if String::from_utf8_lossy(urls).split(',').any(is_own) => DialledUrl::Own,
             Some(_) if !own.is_empty() => DialledUrl::Foreign,
             _ => DialledUrl::Unstated,
         };
-        Caller { cluster: self.from.cluster, to: self.to, greeting: self.greeting(), dialled }
+        Call { cluster: self.from.cluster, to: self.to, greeting: self.greeting(), dialled }
     }
 
     /// What the node needs to admit the peer.
@@ -309,7 +309,7 @@ mod tests {
                 channel: Channel::Messages,
                 addresses,
             };
-            let caller = hello.caller(&[own.parse().unwrap()]);
+            let caller = hello.call(&[own.parse().unwrap()]);
             assert_eq!(caller.dialled, expected, "{own}");
             assert!(caller.greeting.addresses.is_empty());
         }

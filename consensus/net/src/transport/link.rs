@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use bytes::{Buf, BytesMut};
 use parking_lot::{Mutex, MutexGuard};
 use synod_core::NodeId;
-use synod_node::LinkEvent;
+use synod_core::link::LinkEvent;
 use tokio::sync::Notify;
 
 use super::frame::{self, Kind};

@@ -9,7 +9,7 @@
 use std::io;
 use std::time::Duration;
 
-use synod_node::timers::PING_EVERY;
+use synod_core::link::timers::PING_EVERY;
 use tokio::time::sleep;
 
 use super::dial::{Dialler, Purpose, Route};

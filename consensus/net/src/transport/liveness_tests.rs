@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Instant;
 
-use synod_node::timers::PING_EVERY;
+use synod_core::link::timers::PING_EVERY;
 
 use super::*;
 use crate::PeerTls;

@@ -53,7 +53,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use parking_lot::{Mutex, RwLock};
 use synod_core::NodeId;
-use synod_node::{Caller, Credentials, DialProgress, Greeting, LinkEvent, Rejection};
+use synod_core::link::{Call, Credentials, DialProgress, Greeting, LinkEvent, Rejection};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
@@ -141,13 +141,13 @@ pub trait Inbound: Send + Sync + 'static {
     fn page(&self, path: &str, query: &str) -> Option<PageFuture>;
     /// Offers a peer's greeting before any check. A process that is not a member yet takes it and
     /// returns `true`, which closes the connection.
-    fn intercept(&self, _caller: &Caller) -> bool {
+    fn intercept(&self, _call: &Call) -> bool {
         false
     }
 
     /// Reports that a process of another cluster has dialled this member. It is always refused; an
     /// error in the answer becomes the reason.
-    fn other_cluster(&self, _caller: Caller, _answer: oneshot::Sender<Result<(), Rejection>>) {}
+    fn other_cluster(&self, _call: Call, _answer: oneshot::Sender<Result<(), Rejection>>) {}
 
     /// Gives the credentials for a connection to this peer.
     fn credentials(&self, _to: NodeId, answer: oneshot::Sender<Option<Credentials>>) {

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use parking_lot::Mutex;
-use synod_node::LinkEvent;
-use synod_node::timers::OVERDUE_AFTER;
+use synod_core::link::LinkEvent;
+use synod_core::link::timers::OVERDUE_AFTER;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 

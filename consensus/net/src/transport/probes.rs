@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use synod_core::Time;
-use synod_node::RouteTable;
-use synod_node::timers::{BACKOFF_MAX, CLOSED_PORT_BACKOFF_MAX};
+use synod_core::link::RouteTable;
+use synod_core::link::timers::{BACKOFF_MAX, CLOSED_PORT_BACKOFF_MAX};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{Notify, watch};
 use tokio::task::{AbortHandle, JoinSet};

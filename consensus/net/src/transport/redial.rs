@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use synod_core::Rng;
-use synod_node::timers::{BACKOFF_MAX, CLOSED_PORT_BACKOFF_MAX};
-use synod_node::{DialProgress, LinkEvent};
+use synod_core::link::timers::{BACKOFF_MAX, CLOSED_PORT_BACKOFF_MAX};
+use synod_core::link::{DialProgress, LinkEvent};
 use tokio::sync::Notify;
 
 use super::Channel;

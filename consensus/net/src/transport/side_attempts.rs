@@ -7,14 +7,14 @@
 //! | fails although the peer is connected to this member | a request for a [call back](super::call_back) |
 //!
 //! Knocking and hailing are for a founder that has lost its disk. It listens only briefly before it
-//! creates an empty cluster, and must be called in that time: see [`synod_node::timers`].
+//! creates an empty cluster, and must be called in that time: see [`synod_core::link::timers`].
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_node::timers::{CLOSED_PORT_BACKOFF_MAX, KNOCK_EVERY};
+use synod_core::link::timers::{CLOSED_PORT_BACKOFF_MAX, KNOCK_EVERY};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};

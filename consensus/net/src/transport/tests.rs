@@ -48,7 +48,7 @@ impl Inbound for Ear {
         let _ =
             answer.send(if is_removed { Err(Rejection::Removed(greeting.from)) } else { Ok(()) });
     }
-    fn intercept(&self, caller: &Caller) -> bool {
+    fn intercept(&self, caller: &Call) -> bool {
         self.callers.lock().push(caller.greeting.from);
         false
     }

@@ -6,10 +6,11 @@
 
 use std::time::Duration;
 
+use synod_core::link::Credentials;
 use synod_core::{NodeId, Time, mutant};
 
 use super::{Contact, HistoryGuard, IDLE_HEARTBEATS, includes_honest_peer};
-use crate::claim::{ClaimVerdict, Credentials, name_digest};
+use crate::claim::{ClaimVerdict, name_digest};
 use crate::effects::{Effect, Effects};
 use crate::failure::Exclusion;
 use crate::mutants::Mutant;

@@ -36,6 +36,7 @@ mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use synod_core::link::Credentials;
 use synod_core::{LineageHead, NodeId, Time};
 use synod_replica::Packet;
 
@@ -47,7 +48,7 @@ use self::promises::{OwnPromise, PeerRecords};
 use self::roll_call::RollCall;
 use self::verdict::ConflictReports;
 pub(crate) use self::verdict::ROLLED_BACK;
-use crate::claim::{Claim, ClaimVerdict, Credentials, LastField, RevertCheck};
+use crate::claim::{Claim, ClaimVerdict, LastField, RevertCheck};
 use crate::effects::{Effect, Effects};
 use crate::exchanges::Exchanges;
 use crate::run_files::RunWrite;

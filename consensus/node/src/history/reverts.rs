@@ -9,10 +9,11 @@
 //! The process stops, and is not repaired while it runs: all of its memory is suspect, including
 //! its waiting clients. Its next start begins with the repair of a rollback.
 
+use synod_core::link::Credentials;
 use synod_core::{NodeId, mutant};
 
 use super::{HistoryGuard, Phase};
-use crate::claim::{Claim, ClaimVerdict, Credentials};
+use crate::claim::{Claim, ClaimVerdict};
 use crate::effects::{Effect, Effects};
 use crate::failure::Exclusion;
 use crate::mutants::Mutant;

@@ -15,10 +15,11 @@
 //! | was restored as a cluster of one | has a quorum | this member: a restore never stops a cluster that serves |
 //! | is one of several voters | was restored, with most of them | this member, in `verdict` |
 
+use synod_core::link::Credentials;
 use synod_core::{NodeId, mutant};
 
 use super::HistoryGuard;
-use crate::claim::{Credentials, name_digest};
+use crate::claim::name_digest;
 use crate::effects::Effects;
 use crate::failure::Exclusion;
 use crate::mutants::Mutant;

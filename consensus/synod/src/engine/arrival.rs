@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use synod_core::NodeId;
+use synod_core::link::Call;
 use synod_net::{Address, Identity, Inbound, PageFuture, PeerListener, Transport};
 use synod_node::start::{Contents, Entry, Evidence, Reach, Request, Start, StateFiles, Step};
 use synod_node::{Caller, Greeting, LinkEvent, LoneFounder, MEMBERS_MAX, PeerReport, Rejection};
@@ -112,10 +113,10 @@ impl ArrivalPort {
 }
 
 impl Inbound for Receiver {
-    fn intercept(&self, caller: &Caller) -> bool {
+    fn intercept(&self, call: &Call) -> bool {
         let mut callers = self.callers.lock();
         if callers.len() < MEMBERS_MAX {
-            callers.insert(caller.greeting.addresses.clone(), caller.clone());
+            callers.insert(call.greeting.addresses.clone(), call.clone().into());
         }
         true
     }

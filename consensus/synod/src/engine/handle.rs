@@ -7,10 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use send_wrapper::SendWrapper;
+use synod_core::link::Call;
 use synod_core::{Members, NodeId, Peer, Time};
 use synod_net::{Address, Inbound, PageFuture, PeerNumbers, Transport};
 use synod_node::{
-    Caller, Credentials, DialProgress, Greeting, LinkEvent, MachineProgress, Node, Rejection,
+    Credentials, DialProgress, Greeting, LinkEvent, MachineProgress, Node, Rejection,
 };
 use tokio::sync::{oneshot, watch};
 
@@ -328,8 +329,8 @@ impl<W: Send + 'static> Inbound for PeerPort<W> {
         let _ = self.inbox.push(Event::Greeting(Box::new(greeting), answer));
     }
 
-    fn other_cluster(&self, caller: Caller, answer: oneshot::Sender<Result<(), Rejection>>) {
-        let _ = self.inbox.push(Event::OtherCluster(Box::new(caller), answer));
+    fn other_cluster(&self, call: Call, answer: oneshot::Sender<Result<(), Rejection>>) {
+        let _ = self.inbox.push(Event::OtherCluster(Box::new(call.into()), answer));
     }
 
     fn credentials(&self, to: NodeId, answer: oneshot::Sender<Option<Credentials>>) {

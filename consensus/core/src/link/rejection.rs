@@ -8,7 +8,7 @@
 //! - [`Rejection::wire_text`] is part of the peer protocol, and must never change.
 //! - The `Display` text is for operators. Both members log it, and it may be reworded.
 
-use synod_core::NodeId;
+use crate::NodeId;
 
 /// Why a peer is not admitted. Each variant holds the ID of the refused peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -89,7 +89,7 @@ impl Rejection {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::LinkEvent;
+    use crate::link::LinkEvent;
 
     const ME: NodeId = NodeId(0xab0c);
 

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use synod_core::Time;
+use crate::Time;
 
 /// The shortest pause between two probes of a route. A very short heartbeat interval must not turn
 /// the probes into a load.

@@ -18,11 +18,11 @@ pub const HOLDER_SILENCE_MAX: Duration = Duration::from_secs(30);
 pub const REPORT_WAIT_AFTER: Duration = Duration::from_secs(1);
 
 /// How long the only founder listens for callers, if only its own machine can dial it.
-pub(crate) const LISTEN_ON_LOOPBACK: Duration = Duration::from_millis(400);
+pub const LISTEN_ON_LOOPBACK: Duration = Duration::from_millis(400);
 /// How long the only founder listens for callers, if other machines can dial it.
-pub(crate) const LISTEN_ON_NETWORK: Duration = Duration::from_millis(2300);
+pub const LISTEN_ON_NETWORK: Duration = Duration::from_millis(2300);
 /// The shortest time for which a process that can get a new ID listens for callers.
-pub(crate) const LISTEN_BEFORE_APPLYING: Duration = Duration::from_millis(1500);
+pub const LISTEN_BEFORE_APPLYING: Duration = Duration::from_millis(1500);
 
 /// The longest pause after a failed connection attempt.
 pub const BACKOFF_MAX: Duration = Duration::from_secs(1);
