@@ -4,12 +4,12 @@
 //! There is a module with `impl Family for Simulated<P>` for each protocol of
 //! [`synod_protocols::each_protocol!`].
 
-mod backup;
 mod causal;
 mod multipaxos;
 mod paxos;
 mod pbft;
 mod pow;
+mod primary_backup;
 mod raft;
 
 use std::marker::PhantomData;

@@ -1,7 +1,6 @@
 //! The store in the simulator, under every protocol.
 
 mod accidents;
-mod backup;
 mod causal;
 mod continuous_backup;
 mod demotions;
@@ -10,6 +9,7 @@ mod dictionaries;
 mod mutants;
 mod partitions;
 mod pbft;
+mod primary_backup;
 mod raft;
 mod repair;
 mod space;

@@ -6,13 +6,13 @@
 //! guarantees that it lacks. The rest of this crate works with any protocol, except for `chain.rs`,
 //! which serves a page for proof of work.
 
-mod backup;
 mod causal;
 mod chosen;
 mod multipaxos;
 mod paxos;
 mod pbft;
 mod pow;
+mod primary_backup;
 mod raft;
 
 use std::path::Path;
