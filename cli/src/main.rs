@@ -8,6 +8,8 @@ mod bench;
 #[cfg(feature = "lab")]
 mod experiment;
 mod help;
+#[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
+mod name_service;
 mod serve_flags;
 mod spelling;
 
@@ -193,6 +195,8 @@ fn etcd_program(path: Option<&OsString>) -> Option<&str> {
 }
 
 fn main() -> ExitCode {
+    #[cfg(all(target_os = "linux", target_env = "gnu", target_feature = "crt-static"))]
+    name_service::use_built_in_sources();
     exit_on_broken_pipe();
     descriptors::reserve();
     let mut words: Vec<OsString> = std::env::args_os().collect();
