@@ -4,6 +4,7 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
 
 permissions:
   contents: read
@@ -12,10 +13,10 @@ jobs:
   ci:
     runs-on: ubuntu-latest
     timeout-minutes: 150
-    # .ci/run installs Debian's packages, and its tests mount a tmpfs and listen on ::1.
+    # .ci/run installs Debian's packages, and its tests create namespaces, mount a tmpfs, call pidfd_getfd and listen on ::1.
     container:
       image: rust:1.95-bookworm
-      options: --init --cap-add SYS_ADMIN --security-opt apparmor=unconfined --shm-size 1g --sysctl net.ipv6.conf.all.disable_ipv6=0
+      options: --init --privileged --shm-size 1g --sysctl net.ipv6.conf.all.disable_ipv6=0
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5

@@ -16,6 +16,8 @@ concurrency: prove
 jobs:
   prove:
     # The checks need root, an idle machine and more time than a hosted runner gives: see prove/README.md.
+    # Until that runner has been set up, the variable is missing, and the job would wait in the queue.
+    if: vars.SYNOD_ETCD != ''
     runs-on: [self-hosted, prove]
     timeout-minutes: 1440
     env:

@@ -45,6 +45,12 @@ jobs:
           grep -qxF "version: $VERSION" packages/helm/synod/Chart.yaml || fail "the chart's version must be $VERSION"
           [ -n "$REGISTRY" ] || fail "set the repository's variable IMAGE_REGISTRY"
           [ "$HAS_TOKEN" = true ] || fail "set the repository's secret CARGO_REGISTRY_TOKEN"
+      - run: rustup toolchain install "$RUST" --profile minimal && rustup default "$RUST"
+      - run: packages/publish-crates --check "$REPOSITORY_URL"
+
+  ci:
+    needs: plan
+    uses: ./.github/workflows/ci.yml
 
   linux:
     needs: plan
@@ -57,19 +63,22 @@ jobs:
       VERSION: ${{ needs.plan.outputs.version }}
     steps:
       - uses: actions/checkout@v4
-      # The runner's own C library is newer than the one that the Debian package depends on.
-      - name: Compile on Debian 12
-        run: |
-          docker run --rm --user "$(id -u):$(id -g)" --volume "$PWD:/source" --workdir /source "rust:$RUST-bookworm" packages/compile --guided
-      - run: packages/tests/readme target/dist/programs/static
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
       - name: Install the tools of the packages' tests
         run: |
           sudo apt-get update -qq
-          sudo apt-get install -y -qq podman runc
-          micromamba create -y -q -p "$RUNNER_TEMP/tools" -c conda-forge kubernetes-helm kubernetes-server=1.34
+          sudo apt-get install -y -qq podman runc dnsmasq-base
+          micromamba create -y -q -p "$RUNNER_TEMP/tools" -c conda-forge kubernetes-helm
+      # conda-forge has no Kubernetes for arm64.
+      - if: runner.arch == 'X64'
+        run: micromamba install -y -q -p "$RUNNER_TEMP/tools" -c conda-forge kubernetes-server=1.34
+      # The runner's own C library is newer than the one that the Debian package depends on.
+      - name: Compile on Debian 12
+        run: |
+          docker run --rm --user "$(id -u):$(id -g)" --volume "$PWD:/source" --workdir /source "rust:$RUST-bookworm" packages/compile
+      - run: packages/tests/readme target/dist/programs/static
       - name: Pack and test
         run: |
           sudo env "PATH=$RUNNER_TEMP/tools/bin:$PATH" packages/release target/dist/programs
@@ -137,7 +146,7 @@ jobs:
 
   publish:
     if: github.event_name == 'push'
-    needs: [plan, assemble]
+    needs: [plan, ci, assemble]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
