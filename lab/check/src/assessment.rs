@@ -5,11 +5,6 @@
 //! reads are final, that its single operations were transactions, or that it is a workload without
 //! a model, such as a Kafka-style log. A [`Recording`] keeps this, and an [`Assessment`] uses it.
 //!
-//! A *model* gives the legal replies of a kind of object, such as a register or a set. The *ladder*
-//! is the order of the levels from strong to weak, and the module that checks them. A *finding* is
-//! the verdict on one level or guarantee. The *final reads* are those that a test makes after its
-//! last update, to see whether the store has converged.
-//!
 //! Most workloads are fully described by their model (`Workload::Model`). The others are stored as
 //! operations of a similar model, which causes most of the special cases here:
 //! - Transactions of one access each (`Workload::SingleAccess`) are stored as register operations.
@@ -118,11 +113,9 @@ fn require_final_reads(eventual: &mut Finding, recording: &Recording) {
     }
 }
 
-/// Improves the evidence against a bank whose reads have different totals. In the *bank* workload,
-/// transfers only move money between accounts, so every read of all balances must have the same
-/// total. The ladder cannot know which of those reads is wrong, but the total that the user
-/// declared says so. If all reads agree with one another, the violation has another cause, and
-/// keeps its evidence.
+/// Improves the evidence against a bank whose reads have different totals. The ladder cannot know
+/// which of those reads is wrong, but the total that the user declared says so. If all reads agree
+/// with one another, the violation has another cause, and keeps its evidence.
 fn blame_wrong_total(
     violation: &mut Finding,
     recording: &Recording,

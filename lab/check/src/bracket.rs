@@ -1,12 +1,12 @@
 //! Elle's names of consistency models, which `synod check --require` and `synod test` both take.
 //!
-//! Elle is Jepsen's checker of transactions. It has more levels than this checker, and calls them
-//! *models*. Each of them lies in a *bracket* between levels that the checker has: it holds if the
-//! stronger one holds, is violated if a weaker one is, and is unknown otherwise. For example,
-//! cursor stability holds if snapshot isolation does, and is violated if read committed is.
+//! Elle has more levels than this checker, and calls them *models*. Each of them lies in a
+//! *bracket* between levels that the checker has: it holds if the stronger one holds, is violated
+//! if a weaker one is, and is unknown otherwise. For example, cursor stability holds if snapshot
+//! isolation does, and is violated if read committed is.
 //!
 //! Strong session snapshot isolation also has a check of its own, which can decide it where its
-//! bracket does not. A *requirement* is a level or a guarantee that this checker has.
+//! bracket does not.
 
 use crate::assessment::{Assessment, Requirement};
 use crate::guarantees::Guarantee;

@@ -9,8 +9,8 @@
 //! process with two open calls, a duplicate ID, one value written twice to one key. A repair can
 //! change a verdict, so a warning names it.
 //!
-//! A call without a reply has an *unknown outcome*: it may take effect at any later time, or not at
-//! all. Its completion time is `NEVER`, the largest time, so that it precedes no other operation.
+//! The completion time of a call without a reply is `NEVER`, the largest time, so that it precedes
+//! no other operation.
 
 use std::hash::BuildHasher;
 
@@ -187,9 +187,8 @@ impl Builder {
         self.close(process, open, outcome, completed);
     }
 
-    /// Completes a *drain*: a call that took one element after another until it found none. The
-    /// models have no such call, so each take becomes an operation of its own, with the same times.
-    /// The last one returns nil.
+    /// Completes a drain. The models have no such call, so each take becomes an operation of its
+    /// own, with the same times. The last one returns nil.
     pub(crate) fn complete_each(
         &mut self,
         process: Process,

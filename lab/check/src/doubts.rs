@@ -5,7 +5,7 @@
 //! find a violation: they give a warning, or a reason to turn "holds" into "unknown".
 //!
 //! An operation *succeeded* if it got a reply, even a reply that says that a comparison was false.
-//! Otherwise it *failed*, and certainly had no effect, or it *timed out*, and may have had one.
+//! Otherwise it failed or timed out.
 
 use crate::etcd::{
     self, COUNT_ONLY, Change, Previous, Range, RangeReply, ReplyBody, Request, TxnOp, TxnReply,

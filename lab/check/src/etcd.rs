@@ -1,20 +1,21 @@
 //! The requests, replies and watch events in a recorded history of etcd. Importers produce these
-//! types, and the checkers compare them with a *model*, which computes what a correct store would
-//! answer. They are compact, because a history may have millions of operations.
+//! types, and the checkers compare them with what a correct store would answer. They are compact,
+//! because a history may have millions of operations.
 //!
 //! etcd numbers its changes. The *revision* is one counter for the whole store, which grows by one
 //! with each request that changes a key. A key's *version* counts its writes since it was created.
 //! A key may be attached to a *lease*, and is deleted when that lease expires or is revoked. A
 //! *watch* streams the changes of a range of keys to a client. Each reply has a *header* with the
-//! store's revision at that moment.
+//! store's revision at that moment. A *pair* is a key with its value and revisions. A *compaction*
+//! discards the revisions below a given one. A *refusal* is a reply with one of etcd's errors: a
+//! revision is compacted or in the future, or a lease is missing.
 //!
 //! Tools differ in how much of a reply they record. So many fields have a value for "not recorded",
 //! such as `UNRECORDED` or `None`, and the checkers skip a field that has this value.
 //!
-//! Keys and values are *interned*: each is a small number, which a table of the history turns back
-//! into text. A range is `[key, end)` as in etcd's API, with [`RangeEnd`] for its three forms. Only
-//! fields that the model can check are kept: no cluster IDs, no terms, no Raft indexes. Source:
-//! etcd's `rpc.proto` and `kv.proto` (v3), and the operations that its robustness suite records.
+//! A range is `[key, end)` as in etcd's API, with [`RangeEnd`] for its three forms. Only fields
+//! that the model can check are kept: no cluster IDs, no terms, no Raft indexes. Source: etcd's
+//! `rpc.proto` and `kv.proto` (v3), and the operations that its robustness suite records.
 
 use crate::interned::{Key, Time, Value};
 

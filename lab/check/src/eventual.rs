@@ -26,8 +26,7 @@
 //! value's own write had completed. The *age* of a read is the time from then to its invocation. If
 //! 1 is written from time 0 to 10 and 2 from 20 to 30, a read of 1 that begins at 45 has age 15.
 //! The age is a lower bound, because the store's own order of concurrent writes is not known. It
-//! needs a shared clock, and the write that each read saw. `ReadsFrom` finds those writes, provided
-//! that no value which was read was written twice.
+//! needs a shared clock, and the source of each read, from `ReadsFrom`.
 //!
 //! Both computations take O(n log n) time for n operations.
 

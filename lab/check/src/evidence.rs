@@ -1,7 +1,4 @@
 //! Verdicts and evidence that several checkers build in the same way.
-//!
-//! *Evidence* is the proof that a history violates a consistency level: some operations, and a
-//! sentence. It names an operation by its *position*, its index in the history's operations.
 
 use crate::explain::words;
 use crate::history::{History, Operation};
@@ -9,8 +6,8 @@ use crate::reading;
 use crate::verdict::{Evidence, Exhausted, Limit, Verdict};
 
 /// An unknown verdict if no operation succeeded and no watch was recorded; otherwise `None`. Such a
-/// history violates nothing, so even a dead store would pass without this rule. A *watch* is a
-/// stream of changes that etcd sent to a client. It can be judged even if no request succeeded.
+/// history violates nothing, so even a dead store would pass without this rule. A watch can be
+/// judged even if no request succeeded.
 pub(crate) fn without_success(history: &History) -> Option<Verdict> {
     let shows_something =
         history.operations.iter().any(Operation::is_ok) || !history.watches.is_empty();

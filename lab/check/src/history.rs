@@ -4,16 +4,22 @@
 //! 1990). Here the two events of an operation are kept together, in one [`Operation`].
 //!
 //! - A *process* is a client that makes one call at a time. Its operations, in the order of their
-//!   invocations, are its *session*.
+//!   invocations, are its *session*, and that order is *program order*. *Real time* puts an
+//!   operation after all that completed before it was invoked.
 //! - A *key* names one object, such as a register or a queue. The [`ModelKind`] says which kind.
 //! - The *position* of an operation is its index in [`History::operations`]. Checkers and evidence
 //!   refer to operations by position, as a `u32`.
 //! - An operation of *unknown outcome* may have taken effect at any time after its invocation, or
-//!   never (Jepsen's `:info`). A *failed* operation certainly had no effect.
+//!   never (Jepsen's `:info`). A *failed* operation certainly had no effect. A read's *source* is
+//!   the write that it saw.
 //!
 //! Keys, values and process names are *interned*: each is replaced by a small number, and the
 //! [`History`] owns the tables that turn the numbers back into text. So an operation is a few
 //! machine words, and a million of them fit in about a hundred megabytes.
+//!
+//! An *access* is one read, write or append inside a transaction. A key of a transaction is a
+//! *register*, which holds the last value written, or a *list* of appended elements. A *drain* is
+//! one call that takes elements from a queue until it is empty.
 //!
 //! Importers build a history through [`Builder`](crate::builder::Builder), which reports anomalies
 //! of the input as [`Warning`]s. The models and checkers decide whether a history is correct.
@@ -110,8 +116,8 @@ pub enum Reply {
     Flag(bool),
     /// A counter's value, a fencing token, or the version that a write created.
     Number(i64),
-    /// The members of a set, the elements of a list, or the elements that a *drain* took, which is
-    /// a call that empties a queue. For a versioned register: the version and the value.
+    /// The members of a set, the elements of a list, or the elements that a drain took. For a
+    /// versioned register: the version and the value.
     Values(Box<[Value]>),
     /// All balances of a bank.
     Balances(Box<[(Key, i64)]>),
@@ -215,8 +221,7 @@ pub enum Clock {
     PerProcess,
 }
 
-/// The kind of object that a history is about. It selects the *model*: the rules for what each call
-/// returns if calls run one at a time.
+/// The kind of object that a history is about. It selects the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ModelKind {
     /// One register for each key: read, write, cas, delete.

@@ -1,8 +1,7 @@
 //! Times, and the interned numbers that stand for keys, values and processes.
 //!
-//! To *intern* a datum is to give it a number in a [`Table`], so that equal data have equal
-//! numbers. The checkers then compare and hash numbers instead of text, and use them as indexes
-//! into vectors.
+//! Equal data have equal numbers in a [`Table`]. So the checkers compare and hash numbers instead
+//! of text, and use them as indexes into vectors.
 
 use std::fmt;
 use std::hash::BuildHasher;

@@ -4,10 +4,6 @@
 //! `algorithm` and `time_ms`; `levels` contains the details. Operations are identified by `id` and
 //! `line` of the input.
 //!
-//! A *report* has the verdicts on the consistency levels. An *assessment* adds the verdicts on the
-//! *guarantees* of a workload, such as a bank's constant total. A *finding* is one such verdict,
-//! with its algorithm and its duration.
-//!
 //! The structs in this file are the schema. Scripts depend on the names and the order of their
 //! fields. So the fields that an [`Assessment`] adds follow those of the report, and its entries in
 //! `levels` follow the report's entries.
@@ -212,9 +208,9 @@ struct WatchObject<'a> {
     reason: Option<&'a str>,
 }
 
-/// How many reads returned a current value, and how many an overwritten one. The *age* of a stale
-/// read is the time since its value was overwritten, in the history's ticks. `oldest` is the
-/// largest age, and `histogram` has pairs of an upper bound on ages and a count.
+/// How many reads returned a current value, and how many an overwritten one. Ages are in the
+/// history's ticks. `oldest` is the largest age, and `histogram` has pairs of an upper bound on
+/// ages and a count.
 #[derive(Serialize)]
 struct StalenessObject<'a> {
     fresh: u64,

@@ -14,9 +14,7 @@
 //! These are the levels of single operations, `Level::ALL`. Transactions have a ladder of their
 //! own, [`Level::TRANSACTIONS`], which is checked from strong to weak.
 //!
-//! This module only orders the checks; their algorithms are in the modules that it calls. A
-//! *finding* is the verdict on one level, with its algorithm and its duration. Verdicts name
-//! operations by their *position*: their index in the history.
+//! This module only orders the checks; their algorithms are in the modules that it calls.
 
 use std::time::Duration;
 
@@ -60,9 +58,7 @@ pub fn check(history: &History, budget: &Budget<'_>) -> Report {
     check_with_final_reads(history, &[], budget)
 }
 
-/// Like [`check`], for an input that marks its *final reads*: those that a test makes after its
-/// last update, to see whether a set or a counter has converged. `marked` has their invocation
-/// times.
+/// Like [`check`], for an input that marks its final reads. `marked` has their invocation times.
 pub(crate) fn check_with_final_reads(
     history: &History,
     marked: &[Time],

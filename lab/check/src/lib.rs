@@ -7,9 +7,13 @@
 //! unknown, with the reason. The checker never guesses. A *model* gives the legal replies of a kind
 //! of object, such as a register or a queue.
 //!
-//! An operation is named by its *position* in the history. A *session* is the sequence of one
-//! process's operations, in *program order*. A read's *source* is the write that it saw. The
-//! *revision* of etcd's store grows by one with each change of its keys.
+//! A *finding* is the verdict on one level, and its *evidence* cites the operations that show a
+//! violation. A *workload* is a kind of test, such as a bank, and may have *guarantees* of its own,
+//! such as a constant total. Its *final reads* follow its last update, to see whether the store has
+//! converged.
+//!
+//! Each term is defined once. [`history`] has those of operations, [`etcd`] those of etcd's store,
+//! and each other module its own, for its submodules too.
 //!
 //! # How a history passes through the crate
 //!
@@ -51,7 +55,6 @@
 //! The test `definitions` compares every model and level with a brute force, on small random
 //! histories in each format. For the causal levels that is [`brute`]. [`generate`] makes more
 //! histories of registers, and [`workload`] large ones of a known level, with planted violations.
-//!
 #![doc = include_str!("../README.md")]
 
 pub mod assessment;

@@ -1,8 +1,8 @@
 //! How a history was interpreted, for the head of a report.
 //!
-//! Many inputs do not say what their operations act on. The importer then detects the *model* (the
-//! kind of object, such as a set) and the keys from the operations. A report must state both,
-//! because another interpretation may have another verdict.
+//! Many inputs do not say what their operations act on. The importer then detects the model and the
+//! keys from the operations. A report must state both, because another interpretation may have
+//! another verdict.
 
 use crate::history::{Datum, History, ModelKind};
 

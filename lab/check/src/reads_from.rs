@@ -3,13 +3,13 @@
 //!
 //! "A history is differentiated if each value is written at most once; then the reads-from relation
 //! is a function of the history" (Bouajjani, Enea, Guerraoui, Hamza, POPL'17, section 5). If only p
-//! writes 1 to x, and q reads 1 from x, then q's read *reads from* that write, its *source*. Those
-//! checkers need only this relation and the *program order*: the order of the operations within
-//! each *session*, which is the sequence of one process's operations.
+//! writes 1 to x, and q reads 1 from x, then q's read *reads from* that write. Those checkers need
+//! only this relation and program order.
 //!
 //! A [`ReadsFrom`] holds both in a few flat arrays, and is built in linear time. It numbers the
-//! operations session by session, so an operation's position in its session is a subtraction. These
-//! numbers ([`Op`]) differ from the positions in the history; [`ReadsFrom::origin`] leads back.
+//! operations session by session, so within one session the smaller number is the earlier
+//! operation, and an operation's index in its session is a subtraction. These numbers ([`Op`])
+//! differ from the positions in the history; [`ReadsFrom::origin`] leads back.
 //!
 //! Nothing is guessed:
 //!
@@ -17,16 +17,15 @@
 //!   equal writes whose value is never read do no harm.
 //! - A read of a value that was never written gets [`Source::ThinAir`], which violates every level.
 //! - A failed operation did not happen, and a read without a reply says nothing. Both are dropped.
-//! - A write of unknown outcome (one without a reply) happened if its value was read. Otherwise it
-//!   is dropped: it may not have happened, so no read can be required to see it. A write that is
-//!   kept may have taken effect after later operations of its process, so it then forms a session
-//!   of its own.
+//! - A write of unknown outcome happened if its value was read. Otherwise it is dropped: it may not
+//!   have happened, so no read can be required to see it. A write that is kept may have taken
+//!   effect after later operations of its process, so it then forms a session of its own.
 //! - A compare-and-set whose comparison was false only says what the value was *not*. It is counted
 //!   in [`ReadsFrom::left_out`], and a level that holds without it is not proven.
 //!
-//! A *level* is a consistency model, such as causal consistency. Only registers and keys with put,
-//! get and delete are supported, with one key in each operation. A successful compare-and-set is
-//! one operation that both reads the expected value and writes the new one.
+//! Only registers and keys with put, get and delete are supported, with one key in each operation.
+//! A successful compare-and-set is one operation that both reads the expected value and writes the
+//! new one.
 
 use hashbrown::hash_map::Entry;
 use hashbrown::{HashMap, HashSet};

@@ -1,9 +1,8 @@
 //! What an importer returns: a history, and what the input says about its workload.
 //!
-//! An *importer* parses a file into a history. A *workload* is what a test made its clients do, in
-//! Jepsen's sense. Most workloads are fully described by a history and its *model*: the kind of
-//! object, such as a register or a set. Others, such as a Kafka-style log, are stored as operations
-//! of a similar model but have rules of their own, which the module `assessment` applies.
+//! Most workloads are fully described by a history and its model. Others, such as a Kafka-style
+//! log, are stored as operations of a similar model but have rules of their own, which the module
+//! `assessment` applies.
 
 use crate::guarantees::log::Log;
 use crate::history::{Call, Datum, History, ModelKind, Time};

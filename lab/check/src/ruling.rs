@@ -1,13 +1,11 @@
-//! The verdict on a single *requirement*: a consistency level, or a guarantee of a workload, such
-//! as a bank's constant total.
+//! The verdict on a single *requirement*: a consistency level, or a guarantee of a workload.
 //!
 //! An [`Assessment`] judges every level, and may search for a long time for levels that nobody
 //! asked about. A test harness needs one answer, so a [`Ruling`] runs only the check that gives it.
 //! If the requirement has no check of its own, the ruling falls back on a whole assessment.
 //!
-//! A *model* gives the legal replies of a kind of object, such as a register or a set. Two
-//! workloads have none: an echo service and a Kafka-style log. Their operations are stored like
-//! those of a model, but only for display, so a check by the model must first ask `has_model`.
+//! Two workloads have no model: an echo service and a Kafka-style log. Their operations are stored
+//! like those of a model, but only for display, so a check by the model must first ask `has_model`.
 
 use std::time::Duration;
 

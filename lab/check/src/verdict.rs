@@ -1,12 +1,10 @@
 //! The results of a check: levels, verdicts with their evidence, and the report.
 //!
-//! A [`Level`] is a consistency condition, and a [`Verdict`] says whether a history meets it. A
-//! level that holds comes with a [`Witness`], a violated one with [`Evidence`], and an unknown one
-//! with the reason ([`Exhausted`]). A [`Finding`] is a level with its verdict, and a [`Report`] has
-//! all findings on one history.
+//! A level that holds comes with a [`Witness`], a violated one with [`Evidence`], and an unknown
+//! one with the reason ([`Exhausted`]). A [`Finding`] is a level with its verdict, and a [`Report`]
+//! has all findings on one history.
 //!
-//! Operations are named by their *position*: their index in the history's operations. The modules
-//! `explain` and `html` describe these results for people.
+//! The modules `explain` and `html` describe these results for people.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,9 +15,8 @@ use crate::history::{Key, ModelKind, Warning, is_transactional};
 /// A consistency level. The variants are ordered from strong to weak, so a smaller level is listed
 /// earlier. Not every level implies all later ones: see [`Level::implies`].
 ///
-/// A *session* is the sequence of one process's operations. *Real time* puts an operation after all
-/// that completed before it was invoked. An operation *causally precedes* another if a chain of
-/// sessions and of reads of written values leads from the first to the second.
+/// An operation *causally precedes* another if a chain of sessions and of reads of written values
+/// leads from the first to the second.
 ///
 /// Transactions are judged by [`Level::TRANSACTIONS`]. Three of those are also levels of single
 /// operations: linearizable, sequential and causal. Of the levels of transactions, only these three

@@ -1,8 +1,7 @@
 //! The clients of a game: what they have requested, and which answers they have got.
 //!
-//! A *game* is a script of commands that the user gives to a simulated cluster. Each command has
-//! *effects*: a line of text for each thing that then happened. A script has no client objects, so
-//! the requests are reconstructed from its commands, and the answers from its effects:
+//! A script has no client objects, so the requests are reconstructed from its commands, and the
+//! answers from its effects:
 //!
 //! | command | request | the effect that answers it |
 //! |---|---|---|
@@ -22,7 +21,7 @@ use synod_sim::script::Cluster;
 
 use crate::excerpt::shorten;
 
-/// The requests in a frame: the latest ones. A *frame* is what the page shows after one command.
+/// The requests in a frame: the latest ones.
 const REQUESTS_MAX: usize = 8;
 
 /// A client's request at one replica. The page depends on the serialized names of the fields.

@@ -1,8 +1,8 @@
 //! Shortens long texts before they are sent to the playground's page.
 //!
-//! After each step of a simulated cluster, the page gets a *frame*, which describes every replica
-//! and every packet in flight. One packet can carry a whole log, and appears in every frame until
-//! it arrives. Without a limit on each text, a few such packets would make the frames huge.
+//! After each step of a simulated cluster, the page gets a frame, which describes every replica and
+//! every packet in flight. One packet can carry a whole log, and appears in every frame until it
+//! arrives. Without a limit on each text, a few such packets would make the frames huge.
 
 /// The characters from the start of one text in a frame.
 const TEXT_MAX: usize = 300;

@@ -1,11 +1,11 @@
 //! The data from which the playground's page draws a simulated cluster.
 //!
-//! A *frame* is the whole cluster after one *step*: its replicas, the packets in flight, and the
-//! step's *effects*, a line of text for each thing that happened. Steps are of two kinds:
+//! A frame has the replicas, the packets in flight, and the effects of its step. Steps are of two
+//! kinds:
 //!
-//! - In a *game*, a step is a command of the user, such as `crash n1`. The list of commands is the
-//!   game's *script*. The module `game` makes these frames.
-//! - In a *simulated run*, which the user only watches, a step is an event of the simulator. The
+//! - In a game, a step is a command of the user, such as `crash n1`. The module `game` makes these
+//!   frames.
+//! - In a simulated run, which the user only watches, a step is an event of the simulator. The
 //!   module `command::film` makes these frames. They lack the lies, the clients' requests, the
 //!   timers, and the `delayed_until` and `truth` of a packet.
 //!

@@ -1,11 +1,7 @@
-//! Plays the script of a game, and makes a [frame](crate::frames) after each of its commands. A
-//! frame is the state of the cluster as the page draws it.
+//! Plays the script of a game, and makes a [frame](crate::frames) after each of its commands.
 //!
-//! A *game* is what the user does with one cluster, and its whole state is its
-//! [script](synod_sim::script): the commands so far, such as `cluster 3` and `crash n1`. Running a
-//! command yields its *effects*, a line of text for each thing that happened. Nothing is kept
-//! between the page's requests, so every request runs the script from its first command, and the
-//! cost of a click grows with the game. The limits here bound that cost.
+//! Nothing is kept between the page's requests, so every request runs the script from its first
+//! command, and the cost of a click grows with the game. The limits here bound that cost.
 //!
 //! Only new frames are drawn. For example, after the user's eleventh click the page sends eleven
 //! commands, and says that it knows ten frames. All commands run, and the answer has frame 11.

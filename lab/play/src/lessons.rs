@@ -1,11 +1,10 @@
-//! Lists everything that the playground's page can open by name, and finds the *script* for a name:
-//! the commands that the page gives to a simulated cluster. There are two kinds:
+//! Lists everything that the playground's page can open by name, and finds the script for a name.
+//! There are two kinds:
 //!
 //! - The *lessons* of the [course](crate::course) are written for students, and are on the menu.
 //! - The *stories* are the scripts of [`crate::scripts`]. `lessons.txt` gives each of them a title,
 //!   a question and its answer. They open only by name, as in `synod play raft/figure-8`. Most are
-//!   *golden traces*: scripts with their expected output (*effects*), which the tests of the
-//!   protocols replay.
+//!   *golden traces*: scripts with their expected output, which the tests of the protocols replay.
 
 use serde_json::{Value, json};
 use synod_sim::script::plain;

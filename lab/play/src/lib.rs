@@ -4,7 +4,9 @@
 //! A *game* is what the user does with one cluster, and its whole state is its
 //! [script](synod_sim::script). Every click appends a command, going back shortens the script, and
 //! sharing a game is sharing that text. The page sends the script, and gets back *frames*: the
-//! state of the cluster after each command. So nothing is kept between requests.
+//! state of the cluster after each command. So nothing is kept between requests. A *step* is one
+//! command, or in a simulated run one event. Its *effects* are a line of text for each thing that
+//! happened. A *film* is the last steps of a run.
 //!
 //! The crate is built in two ways. The native build is a server on loopback. The WebAssembly build
 //! answers the same page inside the browser, so that a visitor need not install anything.

@@ -1,8 +1,7 @@
 //! The table of the playground's protocols.
 //!
-//! A *script* is the list of commands that the user has given to a simulated cluster. The code that
-//! plays a script is generic over the protocol, but a request names its protocol by a string. The
-//! table leads from that name to the code for that protocol.
+//! The code that plays a script is generic over the protocol, but a request names its protocol by a
+//! string. The table leads from that name to the code for that protocol.
 
 use synod_core::Described as _;
 use synod_sim::families::Simulated;

@@ -1,8 +1,8 @@
-//! Draws the replicas of a [frame](crate::frames), which is the page's view of a cluster at one
-//! moment. It serves the user's scripts and simulated runs alike.
+//! Draws the replicas of a [frame](crate::frames). It serves the user's scripts and simulated runs
+//! alike.
 //!
-//! Each entry of a log is drawn as a *cell* of a *picture*. Only a blockchain has cells off the
-//! *main branch*: the blocks of its losing forks. Drawing takes two passes:
+//! Only a blockchain has cells off the *main branch*: the blocks of its losing forks. Drawing takes
+//! two passes:
 //!
 //! 1. [`draw`] looks at one replica. It builds the log from the records on the disk, so a replica
 //!    that is down has a log too. The protocol `S` says what each record does to the picture.

@@ -2,7 +2,7 @@
 //! WebAssembly module alike.
 //!
 //! Nothing is kept from one request to the next. So with each `play`, the page sends its whole
-//! *script*: all the commands that the user has given to the simulated cluster so far.
+//! script.
 
 use serde_json::{Value, json};
 
@@ -25,9 +25,8 @@ pub(crate) fn contents() -> Value {
     json!({"protocols": protocols, "chapters": lessons::chapters()})
 }
 
-/// Plays `{"protocol": ..., "script": ..., "known": N}`, and returns the frames as JSON. A *frame*
-/// is the state of the cluster after one command of the script. The page has the first N frames
-/// already, so they are left out.
+/// Plays `{"protocol": ..., "script": ..., "known": N}`, and returns the frames as JSON. The page
+/// has the first N frames already, so they are left out.
 ///
 /// # Errors
 /// If the request is malformed. A script that fails is not an error here: its failure is part of

@@ -1,11 +1,11 @@
-//! The *stories*: scripts of commands for a simulated cluster, which the playground opens by name,
-//! as in `synod play raft/figure-8`. They are embedded, so the program needs no files beside it.
-//! The directory in a story's name selects the protocol that runs it.
+//! The stories, which the playground opens by name, as in `synod play raft/figure-8`. They are
+//! embedded, so the program needs no files beside it. The directory in a story's name selects the
+//! protocol that runs it.
 //!
-//! Most stories are the protocols' *golden traces*: scripts with their expected output, which the
-//! protocols' tests replay. `include_str!` cannot list a directory, so every file is named below,
-//! in any order. Each story also needs a line in `lessons.txt`, with its title and its question. A
-//! test in `lessons` fails if a golden trace is missing from this file or from `lessons.txt`.
+//! Most stories are the protocols' golden traces. `include_str!` cannot list a directory, so every
+//! file is named below, in any order. Each story also needs a line in `lessons.txt`, with its title
+//! and its question. A test in `lessons` fails if a golden trace is missing from this file or from
+//! `lessons.txt`.
 
 /// Embeds golden traces, from lists of the form `"DIRECTORY": "FILE" "FILE";`.
 macro_rules! golden_traces {

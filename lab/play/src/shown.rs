@@ -1,8 +1,7 @@
 //! How the playground draws each protocol's log.
 //!
-//! A protocol's `draw` applies one record of the disk to a [`Picture`], which has a *cell* for each
-//! entry of the log. A cell has a position, a label (`mark`) such as the entry's term, and a text.
-//! A record does one of these things:
+//! A protocol's `draw` applies one record of the disk to a [`Picture`]. A cell has a position, a
+//! label (`mark`) such as the entry's term, and a text. A record does one of these things:
 //!
 //! - It writes an entry (`put`), or marks entries as decided (`decide`). Raft and primary-backup
 //!   have no record of a decision, so the caller marks their cells from the replica's status.
@@ -270,7 +269,7 @@ impl Shown for Simulated<Causal> {
 }
 
 /// In proof of work, a replica keeps the blocks of all forks, so a height may have several cells,
-/// each on its own *branch*. The records do not say which chain is the best one: `draw` puts each
+/// each on its own branch. The records do not say which chain is the best one: `draw` puts each
 /// block on any free branch, and `finish` moves the best chain to the main branch. The *tip* is the
 /// last block of the best chain.
 impl Shown for Simulated<Pow> {

@@ -1,10 +1,9 @@
 //! The explanations beside each step: why something happens, and where a paper says so.
 //!
-//! A step is a *command* of the user, such as `crash n1`, with its *effects*: a line of text for
-//! each thing that the simulated cluster then did. The sentences are in `whys.txt`. They are found
-//! by the protocol and a *subject*, which is the first word of a command, or is taken from an
-//! effect by [`subject`]. For example, the effect `n1 records Vote { term: t1 }` of Raft is
-//! explained by the line that begins with `raft records Vote`.
+//! The sentences are in `whys.txt`. They are found by the protocol and a *subject*, which is the
+//! first word of a command, or is taken from an effect by [`subject`]. For example, the effect
+//! `n1 records Vote { term: t1 }` of Raft is explained by the line that begins with
+//! `raft records Vote`.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

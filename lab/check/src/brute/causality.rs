@@ -2,14 +2,12 @@
 //! section 3), for the brute-force checker in the parent module.
 //!
 //! Each definition asks for some *causal order* in which the *past* of each read, the operations
-//! that precede it, explains its result. A causal order must contain *program order*, the order
-//! within each process, and the edges from each write to its reads. Only the smallest such order is
-//! tried, the transitive closure of the two. A larger one cannot help: it only adds writes that a
-//! read must not miss, and constraints on their order.
+//! that precede it, explains its result. A causal order must contain program order and the edges
+//! from each write to its reads. Only the smallest such order is tried, the transitive closure of
+//! the two. A larger one cannot help: it only adds writes that a read must not miss, and
+//! constraints on their order.
 //!
-//! The levels are weak causal consistency (CC), causal memory (CM) and causal convergence (CCv). An
-//! operation is named by its index in `all`, which is in the order of invocation. Written
-//! values must be unique, and no operation may have an unknown outcome.
+//! Written values must be unique, and no operation may have an unknown outcome.
 
 use super::operations::{RegisterOperation, Set, in_program_order, sources};
 use super::replay::replays;

@@ -7,7 +7,8 @@
 //! both to agree on random histories.
 //!
 //! It takes at most [`OPERATIONS_MAX`] reads, writes and compare-and-sets of registers. The causal
-//! levels and the session guarantees also need the written values to be unique.
+//! levels and the session guarantees also need the written values to be unique. An operation is
+//! named by its index in `all`, which is in the order of invocation.
 //!
 //! - `operations` converts the history, and decides the operations of unknown outcome.
 //! - `replay` has linearizability, sequential consistency and pipelined memory (PRAM).

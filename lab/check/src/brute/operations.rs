@@ -1,7 +1,4 @@
 //! The operations of a tiny history, in the form in which the brute-force checks enumerate them.
-//!
-//! An operation is named by its index in a slice, which is in the order of invocation. *Program
-//! order* is the order of the operations within one process.
 
 use crate::history::{Call, History, NEVER, Operation, Outcome, Reply, Time, Value};
 

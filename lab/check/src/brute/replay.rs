@@ -4,9 +4,6 @@
 //!
 //! The search is depth first. It remembers its dead ends, so it visits each combination of
 //! remaining operations and register values once. There are exponentially many of those.
-//!
-//! An operation is named by its index in `all`. *Program order* is the order within each process.
-//! An operation is *optional* if its outcome is unknown, so that it may not have happened.
 
 use hashbrown::HashSet;
 

@@ -2,14 +2,12 @@
 //! histories, for the brute-force checker in the parent module.
 //!
 //! Each guarantee names writes that a read must not miss. The read violates it if such a write is
-//! *newer* than the read's *source*, which is the write that it returned. A write is newer if the
-//! reading process can tell, from program order and its own reads, that it came after the source.
-//! For example, a process writes 1 and then 2, and then reads 1: its own write of 2 is newer, so it
-//! does not read its writes. Every condition is evaluated by scanning the operations.
+//! *newer* than the read's source. A write is newer if the reading process can tell, from program
+//! order and its own reads, that it came after the source. For example, a process writes 1 and then
+//! 2, and then reads 1: its own write of 2 is newer, so it does not read its writes. Every
+//! condition is evaluated by scanning the operations.
 //!
-//! An operation is named by its index in `all`, which is in the order of invocation. So within one
-//! process, a smaller index is earlier in *program order*. A process has *seen* a write if it has
-//! read that write, or a later write of the same writer.
+//! A process has *seen* a write if it has read that write, or a later write of the same writer.
 
 use super::causality::CausalOrder;
 use super::operations::{RegisterOperation, in_program_order, sources};

@@ -1,10 +1,5 @@
 //! The indexes and the causal order of a history. The checks of all causal levels, and of
 //! sequential consistency, need them, so they are computed once.
-//!
-//! The *causal order* leads along each session (program order), and from each write to the reads of
-//! its value (reads-from). A *bad pattern* is a set of operations that a level forbids. The causal
-//! order is stored as *vector clocks*: for each operation, how many operations of each session
-//! precede it.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -49,9 +44,7 @@ impl<'a> Analysis<'a> {
         Ok(Analysis { reads_from, readers, key_writes, causal, session_violations })
     }
 
-    /// Prepares a *saturation* of this history, which adds to the causal order the edges that the
-    /// reads force. For example, a write that precedes a read of its key must also precede the
-    /// write that the read saw. A saturation allocates clocks of its own, so reuse it.
+    /// Prepares a saturation of this history. It allocates clocks of its own, so reuse it.
     pub(crate) fn saturation(&self, budget: &Budget) -> Result<Saturation<'_>, Exhausted> {
         Saturation::new(self.reads_from, &self.readers, &self.key_writes, budget)
     }

@@ -1,19 +1,15 @@
 //! Vector clocks for the operations of a history (Mattern and Fidge, 1988).
 //!
-//! The *past* of an operation is all that must come before it. If an operation is in the past of
-//! another, so are all earlier operations of its session. A past is therefore described by a
-//! *clock*: for each session, the length of the prefix that is in that past. For example, `[2, 0,
-//! 5]` holds the first two operations of session 0 and the first five of session 2. "Is a before
-//! b?" then takes one lookup, and joining two pasts takes `O(k)` for k sessions.
-//! [`order`](super::order) and [`saturate`](super::saturate) decide which are joined.
+//! If an operation is in the past of another, so are all earlier operations of its session. A past
+//! is therefore described by a *clock*: for each session, the length of the prefix that is in that
+//! past. For example, `[2, 0, 5]` holds the first two operations of session 0 and the first five of
+//! session 2. "Is a before b?" then takes one lookup, and joining two pasts takes `O(k)` for k
+//! sessions. [`order`](super::order) and [`saturate`](super::saturate) decide which are joined.
 //!
 //! A clock for each of n operations would take `4 n k` bytes. But most operations learn nothing
-//! beyond their predecessor in the session, except for their own position. So clocks are stored in
-//! *rows*, which operations share until one of them must write (copy on write). The entry for an
-//! operation's own session follows from its position, and is never read from a row.
-//!
-//! `ReadsFrom` numbers the operations session by session, so within one session the smaller number
-//! is the earlier operation. An operation's *position* counts from 0 within its session.
+//! beyond their predecessor in the session, except for their own index in it. So clocks are stored
+//! in *rows*, which operations share until one of them must write (copy on write). The entry for an
+//! operation's own session follows from that index, and is never read from a row.
 
 use crate::budget::Budget;
 use crate::reads_from::{Op, ReadsFrom};

@@ -1,8 +1,4 @@
-//! Stores the extra edges of the graph "must come before" over a history's operations.
-//!
-//! The history itself gives two kinds of edges: program order, within each process, and reads-from,
-//! from a write to the reads of its value. The rules of a consistency level *derive* more. For
-//! example, if a process writes x=1 and then reads x=2, the write of 1 must precede the write of 2.
+//! Stores the derived edges of the graph "must come before" over a history's operations.
 //!
 //! Edges are numbered from 0 in the order in which they are added. The edges that leave an
 //! operation form a linked list through these numbers, newest first, and so do the edges that enter

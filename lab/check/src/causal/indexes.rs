@@ -1,11 +1,7 @@
-//! Two indexes for the causal checks: the reads of each write, and the writes of each key. They are
-//! built from a [`ReadsFrom`], which is a history with the *source* of each read: the write it saw.
+//! Two indexes for the causal checks: the reads of each write, and the writes of each key.
 //!
 //! Both keep all their lists in one array, one list after another, so that a long history does not
 //! need an allocation for each list. List `i` is the range `starts[i]..starts[i + 1]`.
-//!
-//! Operations are numbered session by session, so each session is a range of numbers. An
-//! operation's *past* is the set of operations that must come before it.
 
 use std::ops::Range;
 

@@ -1,15 +1,10 @@
 //! Checks causal memory (CM) and pipelined memory (PRAM). In both, each process may see the writes
 //! in an order of its own, but that one order must explain all its reads.
 //!
-//! A read's *source* is the write that it saw, and a *reads-from* edge leads from the source to the
-//! read. An operation's *causal past* is all that precedes it by these two orders. *Weak causality*
-//! requires only that no read returns a value that was overwritten in its causal past.
-//!
 //! For example, p writes x=1, while q writes x=2, reads x=1, and reads x=2. The first read puts 2
 //! before 1, and the second puts 1 before 2. That violates both levels, but not weak causality.
 //!
-//! A *saturation* ([`saturate`](super::saturate)) derives such edges until no more follow: a write
-//! that comes before a read of its key must come before that read's source. Applied to the reads of
+//! [`saturate`](super::saturate) derives such edges until no more follow. Applied to the reads of
 //! one session, it gives that session's *happened-before* order.
 //!
 //! "A history is causal memory if for each operation `o` there is an order of the writes in its

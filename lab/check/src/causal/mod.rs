@@ -1,8 +1,10 @@
 //! Checks causal consistency in its three meanings, pipelined memory and the session guarantees.
 //!
-//! A *session* is the sequence of one process's operations, and their order is *program order*.
 //! *Reads-from* leads from a write to each read that returned its value. The *causal order* is the
-//! transitive closure of the two. The levels here depend only on these orders, not on real time.
+//! transitive closure of that and program order. A [`ReadsFrom`] holds both. The levels here depend
+//! only on these orders, not on real time. The *past* of an operation is all that must come before
+//! it. A *group* is the writes of one session to one key. The rules of a level *derive* further
+//! edges: if a process writes x=1 and then reads x=2, the write of 1 must precede the write of 2.
 //!
 //! - *Weak causal consistency* (CC): no read returns a value that was overwritten in its causal
 //!   past.

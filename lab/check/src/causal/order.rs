@@ -1,19 +1,16 @@
 //! The operations of a [`ReadsFrom`] as a graph: its topological order, its clocks and its cycles.
 //!
-//! The graph has three kinds of edges. *Program order* (`po`) leads to the next operation of a
-//! *session*, the sequence of one process's operations. *Reads-from* (`rf`) leads from a write to
-//! its reads. [`Extra`] edges are derived by the rules of a level. A [`View`] selects the part of
-//! the graph that a level considers.
+//! The graph has three kinds of edges: program order (`po`), reads-from (`rf`), and the [`Extra`]
+//! edges that a level derives. A [`View`] selects the part of the graph that a level considers.
 //!
 //! "The causal order is the transitive closure of program order and reads-from, `co = (po ∪ rf)+`"
 //! (POPL'17, section 5; [`causal`](super) has the reference). If p writes x, and q reads that value
 //! and then writes y, then p's write is causally before q's. With extra edges, the closure also has
 //! the orders that the reads force under causal memory or sequential consistency.
 //!
-//! A closure is never stored as a relation, but as vector [`clocks`](super::clocks). The *past* of
-//! an operation is all that precedes it, and its *clock* says how many operations of each session
-//! are in that past. Clocks are filled in topological order. Sorting takes linear time, and the
-//! clocks take `O(k)` for each edge in a history of k sessions.
+//! A closure is never stored as a relation, but as vector [`clocks`](super::clocks). Clocks are
+//! filled in topological order. Sorting takes linear time, and the clocks take `O(k)` for each edge
+//! in a history of k sessions.
 
 pub use crate::causal::extra::{Derived, Extra};
 pub use crate::causal::indexes::{Group, KeyWrites, Readers};

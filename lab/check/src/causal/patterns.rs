@@ -1,9 +1,7 @@
 //! Finds the bad patterns of weak causal consistency (CC) and causal convergence (CCv).
 //!
 //! The patterns are those of POPL'17, tables 2 and 3 ([`causal`](super) has the reference), for
-//! histories in which each value is written once. The causal order `co` is the transitive closure
-//! of program order, which is the order within a *session* (the operations of one process), and
-//! reads-from, which leads from a source to its reads.
+//! histories in which each value is written once. `co` is the causal order.
 //!
 //! - *CyclicCO*: `co` has a cycle.
 //! - *ThinAirRead*: a read returns a value that was never written. The callers check this first.
@@ -19,9 +17,7 @@
 //! read matters, because program order covers the earlier ones. That takes `O(n k)` clock lookups
 //! for n operations of k sessions, and at most as many conflict edges.
 //!
-//! A *group* is the writes of one session to one key. The *clock* of an operation describes its
-//! causal past, by the length of a prefix of each session. A pattern is reported as a cycle of
-//! *steps*, each of which says why one operation must come before another.
+//! A pattern is reported as a cycle of edges.
 
 use crate::causal::analysis::Analysis;
 use crate::causal::clocks::Clocks;

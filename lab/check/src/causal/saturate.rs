@@ -1,10 +1,7 @@
-//! Saturation: adds the edges that the reads force to the causal order, until no more follow. The
-//! *causal order* leads from each write to the reads of its value, and along each *session*, which
-//! is one process's operations in *program order*.
+//! Saturation: adds the edges that the reads force to the causal order, until no more follow.
 //!
-//! There are two rules for a read `r` of key `x` that saw the write `w`, its *source*. Both say
-//! that no other write `v` of `x` may lie between `w` and `r`, because `r` would then have seen
-//! `v`.
+//! There are two rules for a read `r` of key `x` that saw the write `w`. Both say that no other
+//! write `v` of `x` may lie between `w` and `r`, because `r` would then have seen `v`.
 //!
 //! - *Earlier writes*: if `v` comes before `r`, then it comes before `w`.
 //! - *Later writes*: if `v` comes after `w`, then it comes after `r`.
@@ -24,10 +21,6 @@
 //! - Sequential consistency applies both rules to everything before it searches for an order, as
 //!   gradual consistency checking does (Zennou, Bouajjani, Enea, Erradi, CAV'19). There a cycle
 //!   refutes the level, but the absence of a cycle proves nothing yet.
-//!
-//! The *past* of an operation is all that comes before it in the order so far. Its vector *clock*
-//! describes that past, by the length of a prefix of each session. A *group* is the writes of one
-//! session to one key.
 //!
 //! One *pass* visits the operations in a topological order, updates their clocks, and applies the
 //! first rule to reads and the second to writes. Of each session it considers only the last earlier

@@ -5,8 +5,8 @@
 //!
 //! A process p *knows* the order that follows from the program order of all processes and from p's
 //! own reads. The causal order also follows the reads of other processes. Let p read `x`. A write
-//! of `x` is *newer* if p knows that it comes after the read's *source*, the write that the read
-//! saw. Every write is newer than the initial value.
+//! of `x` is *newer* if p knows that it comes after the read's source. Every write is newer than
+//! the initial value.
 //!
 //! - *Read your writes* fails if p's own last write of `x` is newer. Example: p writes x=1, and
 //!   then reads the initial value.
@@ -20,14 +20,13 @@
 //!   but only through the reads of other processes. Example: q writes x=1; s reads x=1 and writes
 //!   y=1; p reads y=1, and then the initial value of x. It also fails if causality is cyclic.
 //!
-//! Weak causality (CC) forbids a read of a value that was overwritten in its causal past. The four
-//! guarantees divide such reads among them, so CC holds if all four do. The converse has one
-//! exception: CC lets a process return to a value if the two writes are concurrent. Pipelined
-//! memory (PRAM) implies the first three, and causal memory and causal convergence imply all four.
+//! The four guarantees divide among them the reads that CC forbids, so CC holds if all four do. The
+//! converse has one exception: CC lets a process return to a value if the two writes are
+//! concurrent. Pipelined memory (PRAM) implies the first three, and causal memory and causal
+//! convergence imply all four.
 //!
-//! Of each *group*, the writes of one session to one key, only the newest write in the past of a
-//! read is checked. That takes `O(n k log n)` for n operations of k sessions. Operations are
-//! numbered session by session, so within one session the smaller number is the earlier operation.
+//! Of each group, only the newest write in the past of a read is checked. That takes `O(n k log n)`
+//! for n operations of k sessions.
 
 use crate::causal::analysis::{Analysis, SessionViolations};
 use crate::causal::patterns::{StaleRead, causal_path, cyclic_causality, overwritten};

@@ -1,7 +1,4 @@
-//! Unfolds the result of a [saturation](super::saturate) into the operations that force it. A
-//! saturation starts from *program order*, the order within each process or *session*, and from
-//! *reads-from*, which leads from a write to the reads of its value. It adds *derived* edges that
-//! the reads force, and may end in a cycle.
+//! Unfolds the result of a [saturation](super::saturate) into the operations that force it.
 //!
 //! A reader of the verdict cannot verify a derived edge by itself. For example, the edge `v -> w`
 //! between two writes holds because some read returned `w` although it had `v` in its past. The

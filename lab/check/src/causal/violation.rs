@@ -1,10 +1,9 @@
 //! The form in which the causal and sequential checks report a violation.
 //!
-//! A *bad pattern* is a set of operations that a consistency level forbids, usually a cycle of
-//! "must come before". An `Op` counts the operations process by process, as in a
-//! [`ReadsFrom`](crate::reads_from::ReadsFrom), so it is not a position in the history.
-//! [`shrink`](crate::explain::shrink) removes the operations that the violation does not need, and
-//! translates the rest into evidence about the history.
+//! The operations of a bad pattern are numbered as in a
+//! [`ReadsFrom`](crate::reads_from::ReadsFrom). [`shrink`](crate::explain::shrink) removes the
+//! operations that the violation does not need, and translates the rest into evidence about the
+//! history.
 
 use crate::reads_from::Op;
 use crate::verdict::Why;

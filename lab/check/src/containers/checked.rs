@@ -1,8 +1,4 @@
 //! The result of an algorithm that decides linearizability without a search.
-//!
-//! The general *search* tries such orders, which can take exponential time. The algorithms for
-//! queues, stacks and sets are much faster, but apply only to some histories, for example if no
-//! element is added twice.
 
 /// Operations that contradict one another.
 pub(crate) struct Impossible {

@@ -1,9 +1,7 @@
-//! Finds the moments that a set of open intervals leaves *free*, which means not covered.
+//! Finds the moments that a set of open intervals leaves free.
 //!
-//! The intervals are the *stays* of elements: the times in which they were certainly in a
-//! container. A container can be empty only at a free moment. Intervals that only touch leave a
-//! moment free: (1, 4) and (4, 7) do not cover 4, when one element can leave before the other
-//! arrives.
+//! The intervals are the stays of elements. Intervals that only touch leave a moment free: (1, 4)
+//! and (4, 7) do not cover 4, when one element can leave before the other arrives.
 //!
 //! [`Cover`] is for a fixed set of intervals, and [`GrowingCover`] for a set that grows.
 //! [`covering_chain`] gives the evidence that no moment is free.

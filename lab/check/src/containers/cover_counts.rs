@@ -1,9 +1,8 @@
 //! Counts the stays that cover each moment, while elements are removed one by one.
 //!
-//! An element's *stay* is the open interval in which it was certainly on a stack: from the end of
-//! its put (push) to the start of its take (pop). After each removal, the check of stacks asks for
-//! a *free* moment, one with a count of 0, because the stays before and after such a moment can be
-//! ordered separately. For example, without (1, 9), the stays (2, 4) and (6, 8) leave 4 to 6 free.
+//! After each removal, the check of stacks asks for a free moment, one with a count of 0, because
+//! the stays before and after such a moment can be ordered separately. For example, without (1, 9),
+//! the stays (2, 4) and (6, 8) leave 4 to 6 free.
 //!
 //! Such a gap always begins at the end of a stay. So it is enough to track the moments at which
 //! stays start or end.

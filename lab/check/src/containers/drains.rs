@@ -1,13 +1,13 @@
-//! Drains: calls that took one element after another from a queue, until it was empty.
+//! Keeps the order within each drain of a queue.
 //!
-//! A *take* is a dequeue. The history has one take for each element of a drain, and a last take
-//! that found nothing. All of them have the times of the whole call ([`are_one_call`]), so real
-//! time does not order them. Without the links that this file adds, a drain that returned `[2, 1]`
-//! would pass although 1 was enqueued before 2.
+//! The history has one take for each element of a drain, and a last take that found nothing. All of
+//! them have the times of the whole call ([`are_one_call`]), so real time does not order them.
+//! Without the links that this file adds, a drain that returned `[2, 1]` would pass although 1 was
+//! enqueued before 2.
 //!
-//! `queue` has the rest of the algorithm. It orders *items*: the elements, and the takes that found
-//! nothing. It needs two facts from this file. One is the *successor* of an item, which its drain
-//! took next. The other is the earliest moment at which a drain can have found the queue empty.
+//! `queue` has the rest of the algorithm. It needs two facts from this file. One is the *successor*
+//! of an item, which its drain took next. The other is the earliest moment at which a drain can
+//! have found the queue empty.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;

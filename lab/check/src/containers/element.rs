@@ -1,6 +1,4 @@
 //! The elements of a container, each with the operation that put it in and the one that took it.
-//!
-//! A *leftover* is an element that no take returned. `gather` builds these types.
 
 use super::interval::Interval;
 use crate::history::{Time, Value};

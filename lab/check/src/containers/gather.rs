@@ -2,8 +2,8 @@
 //! [`containers`](super).
 //!
 //! A take is matched with its put by the value, so every value must be put only once. Otherwise
-//! this step *declines*, and the search over all orders decides. It also finds the violations that
-//! involve a single element: it was taken twice, taken without a put, or taken before its put.
+//! this step declines. It also finds the violations that involve a single element: it was taken
+//! twice, taken without a put, or taken before its put.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;

@@ -1,9 +1,7 @@
 //! Linearizability of a priority queue with unique elements, from which the least is taken first.
 //!
-//! A *put* adds an element, and a *take* removes the least. An element's *stay* is the time in
-//! which it was certainly inside: from the completion of its put to the invocation of its take. An
-//! element can be taken only at a moment that is *free*, which means that no stay of a lesser
-//! element covers it. For example, if 1 stays from time 1 to 8, a take from 4 to 5 cannot return 2.
+//! An element can be taken only at a moment that no stay of a lesser element covers. For example,
+//! if 1 stays from time 1 to 8, a take from 4 to 5 cannot return 2.
 //!
 //! That condition is also sufficient. The greatest element blocks no other. If its take has a
 //! moment that no other stay covers, the queue can be empty of all others then. So the history is
@@ -22,8 +20,8 @@ use crate::explain::words;
 use crate::history::{History, Time};
 use crate::model::Priority;
 
-/// Checks a priority queue. It *declines*, which leaves the decision to the caller, if the verdict
-/// depends on what the takes of unknown outcome removed.
+/// Checks a priority queue. It declines if the verdict depends on what the takes of unknown outcome
+/// removed.
 pub(super) fn judge(history: &History, queue: &Container) -> Checked {
     let mut by_value: Vec<&Element> = queue.elements.iter().collect();
     by_value.sort_by_cached_key(|element| Priority::of(history.value(element.value)));

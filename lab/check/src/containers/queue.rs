@@ -4,18 +4,15 @@
 //! was invoked, the take of 2 cannot complete before the take of 1 is invoked. The check has three
 //! steps; [`containers`](super) names its sources.
 //!
-//! 1. A *leftover*, an element that no take returned, must be behind all taken elements. If it is
-//!    not, it was *overtaken*, and an *unknown take*, one of unknown outcome, must have removed it.
-//!    Its *deadline* for that is the first completed take of an element behind it. A later leftover
-//!    has fewer elements behind it, and so no earlier deadline. It is therefore best to give the
-//!    k-th leftover the k-th unknown take.
-//! 2. An *empty take*, one that found nothing, needs a moment outside the *stays*: the times in
-//!    which elements were certainly inside. It gets the earliest such moment, which needs the
-//!    fewest leftovers to be removed.
+//! 1. A leftover must be behind all taken elements. If it is not, it was *overtaken*, and an
+//!    unknown take must have removed it. Its *deadline* for that is the first completed take of an
+//!    element behind it. A later leftover has fewer elements behind it, and so no earlier deadline.
+//!    It is therefore best to give the k-th leftover the k-th unknown take.
+//! 2. An empty take needs a free moment. It gets the earliest such moment, which needs the fewest
+//!    leftovers to be removed.
 //! 3. `queue_order` looks for an order of all elements and empty takes.
 //!
-//! An unordered queue needs only step 2, and gets no linearization. A *drain* is one call that took
-//! elements until the queue was empty; the history has a take for each of them, and an empty take.
+//! An unordered queue needs only step 2, and gets no linearization.
 
 use super::checked::Checked;
 use super::cover::{Cover, covering_chain};

@@ -5,7 +5,7 @@
 //! can have arrived, so the queue is empty. Item A must be ahead of item B in three cases:
 //! - the put of A completed before the put of B was invoked;
 //! - the take of A completed before the take of B was invoked;
-//! - one call, a *drain*, returned A and then B.
+//! - one drain returned A and then B.
 //!
 //! This is a topological sort: it repeatedly places an item that no remaining item must be ahead
 //! of. The first two cases can give n² edges, so the edges are not built. Instead, take the

@@ -1,8 +1,7 @@
 //! Linearizability of a stack with unique elements, in O(n log n).
 //!
-//! An element's *stay* is the time in which it was certainly on the stack. An element without a
-//! stay has a push and a pop that overlap: both can take effect at one moment, so it blocks
-//! nothing. Two conditions remain ([`containers`](super) names the sources):
+//! An element without a stay has a push and a pop that overlap: both can take effect at one moment,
+//! so it blocks nothing. Two conditions remain ([`containers`](super) names the sources):
 //!
 //! 1. A pop that found nothing needs a moment that no stay covers.
 //! 2. The stays must nest. Stays that overlap join into a *period*, in which the stack is never
@@ -12,8 +11,7 @@
 //! For example, four calls follow one another: push 1, push 2, a pop of 1, and a pop of 2. The
 //! stays overlap, but 2 is pushed too late to be the bottom, and 1 is popped too early.
 //!
-//! This file checks the first condition, builds the linearization, and explains violations. In the
-//! types that all containers share, a push is a *put*, and a pop is a *take*.
+//! This file checks the first condition, builds the linearization, and explains violations.
 
 use super::checked::Checked;
 use super::cover::{Cover, covering_chain};
@@ -26,8 +24,7 @@ use crate::explain::words;
 use crate::history::{History, Time};
 use crate::sort;
 
-/// Checks a stack. It *declines*, which leaves the decision to the caller, if the verdict depends
-/// on what the pops of unknown outcome removed.
+/// Checks a stack. It declines if the verdict depends on what the pops of unknown outcome removed.
 pub(super) fn judge(history: &History, stack: &Container) -> Checked {
     let mut staying: Vec<&Element> =
         stack.elements.iter().filter(|element| element.stay().is_some()).collect();
@@ -38,8 +35,7 @@ pub(super) fn judge(history: &History, stack: &Container) -> Checked {
     let has_doubtful_stays =
         !stack.unknown_takes.is_empty() && staying.iter().any(|element| !element.is_taken());
 
-    // Condition 1: each pop that found nothing gets its first *free* moment, one that no stay
-    // covers.
+    // Condition 1: each pop that found nothing gets its first free moment.
     let cover = Cover::of(staying.iter().filter_map(|element| element.stay()).collect());
     let mut empty_pops: Vec<(Time, u32)> = Vec::with_capacity(stack.empty_takes.len());
     for &pop in &stack.empty_takes {

@@ -1,18 +1,15 @@
 //! Nests the elements of a stack: the main step of `stack`.
 //!
-//! An element's *stay* is the time in which it was certainly on the stack. Stays that overlap join
-//! into a *period*, in which the stack is never empty. So each period has a *bottom*: an element
-//! that is pushed before all others of the period, and popped after them. An element can be the
-//! bottom if its push starts by the start of the period, and its pop lasts until the period's end.
+//! Each period has a *bottom*: an element that is pushed before all others of the period, and
+//! popped after them. An element can be the bottom if its push starts by the start of the period,
+//! and its pop lasts until the period's end.
 //!
 //! Such an element can enclose any order of the others, so the period is possible exactly if it is
 //! possible without that element. Any candidate will do, and there is no backtracking. The bottom
 //! is removed, and if the remaining stays leave a moment free, the period splits there. For
 //! example, the stays (1, 9), (2, 4) and (6, 8) are one period. Without the first they are two.
 //!
-//! Trees over the elements and over time find each bottom and each free moment in O(log n). An
-//! element's `put_time` is that of its push, and its `take_time` that of its pop. Its stay runs
-//! from the end of the former to the start of the latter.
+//! Trees over the elements and over time find each bottom and each free moment in O(log n).
 
 use std::ops::Range;
 

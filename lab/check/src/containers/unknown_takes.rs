@@ -1,10 +1,9 @@
 //! Guesses which elements of a stack or a priority queue were removed by takes of unknown outcome.
 //!
-//! A *leftover* is an element that no take returned. While it is inside, it *blocks* some takes: in
-//! a stack those of the elements below it, in a priority queue those of greater elements, and in
-//! both every take that found nothing. So a take of unknown outcome, an *unknown take*, must have
-//! removed the leftover before the first blocked take completed. That is the leftover's *deadline*.
-//! The earliest unknown take gets the earliest deadline, and so on.
+//! While a leftover is inside, it *blocks* some takes: in a stack those of the elements below it,
+//! in a priority queue those of greater elements, and in both every take that found nothing. So an
+//! unknown take must have removed the leftover before the first blocked take completed. That is the
+//! leftover's *deadline*. The earliest unknown take gets the earliest deadline, and so on.
 //!
 //! For example, 1 and then 2 are pushed, and a pop from time 5 to 6 returns 1. The leftover 2
 //! blocks that pop, so a pop of unknown outcome must have been invoked by time 6.

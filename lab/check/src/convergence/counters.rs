@@ -1,5 +1,4 @@
-//! Whether the final reads of a counter are possible. *Final* reads are those that a test makes
-//! after its last update, when the store should have converged.
+//! Whether the final reads of a counter are possible.
 //!
 //! A final read must return the sum of the acknowledged increments, plus the sum of any subset of
 //! the increments of unknown outcome. With 10 acknowledged, and +1, +1 and +5 unknown, it may

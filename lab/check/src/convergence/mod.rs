@@ -1,9 +1,9 @@
 //! Eventual consistency of sets and counters: whether the final reads show all acknowledged
 //! updates.
 //!
-//! A test of such a store stops its updates, waits, and then reads on every node. Those *final*
-//! reads must reflect every update that succeeded, and may reflect those of unknown outcome. For
-//! example, a counter gets +1 and +2, and a +4 times out: a final read may return 3 or 7.
+//! A test of such a store stops its updates, waits, and then reads on every node. Those final reads
+//! must reflect every update that succeeded, and may reflect those of unknown outcome. For example,
+//! a counter gets +1 and +2, and a +4 times out: a final read may return 3 or 7.
 //!
 //! This is the verdict of the broadcast, g-set, g-counter and pn-counter workloads of Maelstrom,
 //! Jepsen's workbench for distributed systems. Each key is judged alone. `object` defines which

@@ -1,5 +1,4 @@
-//! The operations on one set or counter, and which of its reads are final. The parent module has
-//! the check of convergence that uses them.
+//! The operations on one set or counter, and which of its reads are final.
 //!
 //! A read is *final* if it was invoked after all updates of its key had ended, and the history
 //! marks it with `:final? true`. In a history without such marks it must instead be its process's

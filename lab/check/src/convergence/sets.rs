@@ -1,5 +1,4 @@
-//! Whether a set has lost or invented elements. *Final* reads are those that a test makes after its
-//! last update, when the store should have converged.
+//! Whether a set has lost or invented elements.
 //!
 //! An element is *known* from the moment at which an add of it was acknowledged, or a read returned
 //! it. So if the add of 7 times out but a read shows 7, the final reads must have it too. A set has

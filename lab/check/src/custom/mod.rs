@@ -5,10 +5,12 @@
 //! - [`PowerSet`] turns a [`NondeterministicModel`], whose steps have several outcomes, into a
 //!   model.
 //!
-//! The algorithm is the [`search`] for a *linearization*: an order of the operations that respects
-//! real time and explains every reply. Its cost is exponential in the number of concurrent
-//! operations. So if you can, split a history into *partitions*, one for each object: a history is
-//! linearizable exactly when the operations of each object are (Herlihy and Wing, 1990).
+//! The algorithm is the [`search`] for a linearization. Its cost is exponential in the number of
+//! concurrent operations. So if you can, split a history into *partitions*, one for each object: a
+//! history is linearizable exactly when the operations of each object are (Herlihy and Wing, 1990).
+//!
+//! A search that fails has a *longest order*, which explains all replies before the one at which it
+//! got stuck. That reply is *accused*, and a *counter-example* is a few operations that show why.
 //!
 //! ```
 //! use synod_check::budget::Budget;
@@ -162,8 +164,7 @@ impl<'a, M: Model> Checker<'a, M> {
                 }
                 Search::None { stuck, longest, .. } => {
                     // No order gets past the completion of `stuck`, and `longest` is an order that
-                    // gets past all earlier completions. So `stuck` is *accused*: the explanation
-                    // starts from its reply.
+                    // gets past all earlier completions. So `stuck` is accused.
                     let accused = members[stuck as usize];
                     let failure = Failure { accused, longest: indexes_of(&longest, &members) };
                     let (example, order) =

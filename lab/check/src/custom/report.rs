@@ -1,15 +1,10 @@
 //! The result of checking a user's own model: the verdict, its explanation and the HTML page.
 //!
-//! The check searches for a *linearization*: an order of the operations that respects real time,
-//! and in which the model allows every reply. If there is none, the report has the *longest order*
-//! instead, which explains the replies up to the point where the search got stuck.
+//! Each partition has a verdict of its own. The *worst* partition decides the history: one
+//! violation suffices, even if the budget ran out on other partitions.
 //!
-//! Each *partition*, the operations of one object, has a verdict of its own. The *worst* partition
-//! decides the history: one violation suffices, even if the budget ran out on other partitions.
-//!
-//! A violation comes with a *counter-example*: a few operations that show it. Its *accused*
-//! operation has the first reply that no order explains. The page *shows* only a part of a long
-//! history, which always includes the operations that the counter-example *cites*.
+//! The page shows only a part of a long history, which always includes the operations that the
+//! counter-example cites.
 
 use std::fmt::Write as _;
 
@@ -209,7 +204,7 @@ impl<M: Model> Report<'_, M> {
         states
     }
 
-    /// The verdict as JSON for the page's script. The script expects one *finding* for each
+    /// The verdict as JSON for the page's script. The script expects one finding for each
     /// consistency level, and a user's model is checked only for linearizability.
     ///
     /// The page shows `headline` in its first sentence, and `reason` as a note after the algorithm.

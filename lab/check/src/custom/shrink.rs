@@ -1,12 +1,10 @@
 //! Reduces a history that is not linearizable to a small counter-example, for any model.
 //!
-//! The *search* tries the orders of the operations that respect real time. An operation *meets* a
-//! state if some order tries it in that state, and its reply *fits* the state if the model allows
-//! it there. A search that fails has a *longest order*, which explains all replies before the one
-//! at which the search got stuck.
+//! An operation *meets* a state if some order tries it in that state, and its reply *fits* the
+//! state if the model allows it there.
 //!
 //! Shrinking is delta debugging (Zeller and Hildebrandt, 2002) with conditions of our own. Removing
-//! operations at will is misleading: without its write, every read is impossible. So the *accused*
+//! operations at will is misleading: without its write, every read is impossible. So the accused
 //! operation is chosen first: the earliest reply that no order explains. A smaller history is
 //! accepted only if it *fails alike*:
 //! - the accused reply is still the first impossible one;
@@ -178,10 +176,9 @@ impl<M: Model> Case<'_, M> {
         if failure.accused == self.accused {
             return Some((failure, states));
         }
-        // The first search accused an innocent operation. That happens if the model *looks ahead*:
-        // it abandons a state from which a later reply cannot be reached, and so stops the search
-        // before that reply. A probe does not look ahead, so it has found the right operation. But
-        // it recorded the states of the innocent one, and must run again.
+        // The first search accused an innocent operation. That happens if the model looks ahead,
+        // and so stops the search before that reply. A probe does not look ahead, so it has found
+        // the right operation. But it recorded the states of the innocent one, and must run again.
         self.accused = failure.accused;
         self.probe(&self.model.initial(), members, budget)
     }

@@ -6,11 +6,10 @@
 //! reads 2 and then 1, a checker can infer both orders of the two writes, and neither value may be
 //! called the newer one.
 //!
-//! So this module takes the *cited* operations, which the checker gave as its proof, and computes
-//! their *causal order* again. That order follows from the sessions, and from the *source* of each
-//! read, which is the write that it saw. The module then tries a few *patterns* of its own on every
-//! pair of operations, the easiest to understand first. A pattern gets an operation that saw a
-//! value and another operation on the same key, and returns a sentence if the two fit it.
+//! So this module computes the causal order of the cited operations again. It then tries a few
+//! patterns of its own on every pair of operations, the easiest to understand first. A pattern gets
+//! an operation that saw a value and another operation on the same key, and returns a sentence if
+//! the two fit it.
 
 use super::{register, words};
 use crate::history::{History, Operation, Value};

@@ -1,5 +1,4 @@
 //! The result of matching a violation of linearizability against the known patterns of a model.
-//! A *pattern* is a common way to be wrong that has a sentence of its own, such as a stale read.
 //!
 //! The modules `register` and `set` produce a description, and `sentence` turns it into evidence.
 

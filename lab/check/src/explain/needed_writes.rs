@@ -1,5 +1,4 @@
-//! Finds the writes that must stay when [`piece`](super::piece) shrinks a history of registers,
-//! which means that it removes operations to get a small counter-example.
+//! Finds the writes that must stay when [`piece`](super::piece) shrinks a history of registers.
 //!
 //! A part of a history proves a violation only if every linearization of the whole would also be
 //! one of the part. Without its write, a correct read would look wrong. So:

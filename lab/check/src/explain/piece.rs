@@ -3,16 +3,14 @@
 //! If a value was written twice, only a search can decide linearizability, and a search reports
 //! only how far it got. [`shrink`](super::shrink) cannot help, because it must know which write
 //! each read saw. So this module removes chunks of operations (`reduce`), and keeps a removal if
-//! the rest still violates. Each such check of the rest is a *trial*. Of a long history, `write 1`,
-//! `write 2` and a later `read 1` may remain. That takes some hundred checks of ever shorter
-//! histories, so it is done only when a violation is explained.
+//! the rest still violates. Of a long history, `write 1`, `write 2` and a later `read 1` may
+//! remain. That takes some hundred checks of ever shorter histories, so it is done only when a
+//! violation is explained.
 //!
 //! A piece proves that the whole history violates only if no removal can create a violation. For
 //! example, a correct read would look wrong without its write. For registers, `needed_writes` says
 //! which writes must stay. For other models, `units` groups the operations into *units* that are
 //! safe to remove, such as all operations on one element of a queue.
-//!
-//! A *pattern* is a common violation for which `sentence` has ready words, such as a stale read.
 
 use crate::budget::Budget;
 use crate::history::{Call, History, ModelKind, NEVER, Operation, Outcome, Reply, Time};

@@ -2,9 +2,8 @@
 //! list of operations, as long as the rest still fails the check.
 //!
 //! This is a simple form of delta debugging (Zeller and Hildebrandt, 2002). Of eight operations, it
-//! tries to remove each half, then each pair, then each single operation. Every attempt is a
-//! *trial*: a whole check of the remaining operations. A list of n items needs about 2n trials if
-//! nothing can be removed, and far fewer if large chunks can.
+//! tries to remove each half, then each pair, then each single operation. A list of n items needs
+//! about 2n trials if nothing can be removed, and far fewer if large chunks can.
 
 use std::cell::Cell;
 use std::ops::Range;

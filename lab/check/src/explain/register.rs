@@ -1,8 +1,7 @@
 //! Finds the wrong operation of a register that is not linearizable, and describes it.
 //!
-//! The checker supplies *suspects*: a few operations that take part in a contradiction. Not all of
-//! them are wrong, because a stale read also contradicts the correct reads after it. So these
-//! patterns, which are our own, are tried from the most to the least certain:
+//! Not all suspects are wrong, because a stale read also contradicts the correct reads after it. So
+//! these patterns, which are our own, are tried from the most to the least certain:
 //!
 //! 1. A value that no write explains.
 //! 2. A value that a completed write had replaced: `write 1`, `write 2`, `read 1`, in sequence.
@@ -12,11 +11,11 @@
 //! 4. An impossible compare-and-set: two of them replaced the same write, or one took effect
 //!    although its expected value was not there, or one was refused although that value was there.
 //!
-//! An *observation* is a read or a successful compare-and-set, and its *sources* are the writes
-//! that it can have seen. A *rival* is another value of the register, which may have replaced the
-//! observed one. An answered operation *shows* the value that it wrote or read: the register
-//! certainly held that value at some moment during the operation. Most patterns scan the register's
-//! operations once for each suspect.
+//! An *observation* is a read or a successful compare-and-set, and may have several possible
+//! sources. A *rival* is another value of the register, which may have replaced the observed one.
+//! An answered operation *shows* the value that it wrote or read: the register certainly held that
+//! value at some moment during the operation. Most patterns scan the register's operations once for
+//! each suspect.
 
 use smallvec::{SmallVec, smallvec};
 

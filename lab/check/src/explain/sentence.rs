@@ -3,8 +3,8 @@
 //!
 //! An algorithm that finds a contradiction knows a few operations that take part in it, but not
 //! which of them is wrong. [`describe`] decides that with all operations of the key, so that the
-//! sentence is true of the whole history. It knows a few *patterns*: common ways to be wrong, such
-//! as a stale read. The other functions supply more general sentences for when no pattern fits.
+//! sentence is true of the whole history. The other functions supply more general sentences for
+//! when no pattern fits.
 
 use super::description::Description;
 use super::{register, set, words};

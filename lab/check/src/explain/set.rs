@@ -1,13 +1,9 @@
 //! Finds the wrong read of a set that is not linearizable, and the element that makes it wrong.
 //!
-//! The checker supplies *suspects*: a few operations that take part in a contradiction. A wrong
-//! read also contradicts correct reads. For example, after `add 1` has completed, `read []` is
-//! wrong, and an earlier `read [1]` is innocent. So each read is first compared with the additions
-//! and removals, and only then with other reads. The patterns are our own; each takes at most one
-//! scan of the set's operations for a read, or for a pair of reads.
-//!
-//! An operation is *acknowledged* if it got a reply. Otherwise it *failed*, and had no effect, or
-//! its outcome is unknown, and it may take effect at any time after its call.
+//! A wrong read also contradicts correct reads. For example, after `add 1` has completed, `read []`
+//! is wrong, and an earlier `read [1]` is innocent. So each read is first compared with the
+//! additions and removals, and only then with other reads. The patterns are our own; each takes at
+//! most one scan of the set's operations for a read, or for a pair of reads.
 
 use hashbrown::{HashMap, HashSet};
 

@@ -6,15 +6,9 @@
 //! violating part proves that the whole violates. For example, if q reads x=2 and then the older
 //! x=1, only the two writes and the two reads remain.
 //!
-//! Shrinking starts from the operations of the *bad pattern* that the checker found: a few
-//! operations whose order contradicts the level. It removes chunks of halving size, until no single
-//! operation can be removed (delta debugging: Zeller and Hildebrandt, 2002). Each attempt is a
-//! *trial*, which checks the remaining operations again. The cost is bounded by a limit on the
-//! operations of all trials together.
-//!
-//! The history comes as a `ReadsFrom`: its operations with the write that each read saw, which is
-//! the read's *source*. A `ReadsFrom` has its own numbers for operations (`Op`), and `origin` turns
-//! such a number into a position in the history.
+//! Shrinking starts from the operations of the bad pattern that the checker found. It removes
+//! chunks of halving size, until no single operation can be removed (delta debugging: Zeller and
+//! Hildebrandt, 2002). The cost is bounded by a limit on the operations of all trials together.
 
 use super::reduce::{WorkLimit, minimize, without};
 use crate::budget::Budget;

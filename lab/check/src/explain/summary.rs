@@ -1,9 +1,8 @@
-//! Chooses the *headline* of a violation: the one sentence that sums up its evidence.
+//! Chooses the headline of a violation.
 //!
 //! A good headline says which process did what. Some checkers write such a sentence into the
 //! evidence's `reason`. Others only name a pattern there, such as "WriteCORead", and then the
-//! headline is built from the cited operations. The *cited* operations are those that the evidence
-//! lists as its proof.
+//! headline is built from the cited operations.
 
 use super::{causal, sentence, words};
 use crate::history::{History, ModelKind, is_local, is_transactional};
@@ -76,8 +75,8 @@ fn mentions(reason: &str, who: &str) -> bool {
     reason.match_indices(who).any(|(at, _)| !reason[at + who.len()..].starts_with(continues_name))
 }
 
-/// Builds a sentence from the cited operations and the *steps* of the evidence, each of which puts
-/// one operation before another. Returns `None` if they have no known shape.
+/// Builds a sentence from the cited operations and the edges of the evidence. Returns `None` if
+/// they have no known shape.
 fn from_operations(history: &History, level: Level, evidence: &Evidence) -> Option<String> {
     let cited = &evidence.operations[..];
     // Eventual consistency cites two reads that disagree, although each was the last read of its

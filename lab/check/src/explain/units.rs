@@ -8,8 +8,8 @@
 //! - A read, or a dequeue that found nothing, is a unit by itself: it changes nothing.
 //! - In a set, queue, bag, stack or priority queue, all operations on one element are a unit,
 //!   because the other elements behave the same without it. But an element stays as long as a
-//!   remaining read or *drain* (a dequeue of all elements at once) returns it: without the
-//!   element's addition, that reply would look wrong.
+//!   remaining read or drain returns it: without the element's addition, that reply would look
+//!   wrong.
 //!
 //! All other operations stay. A dequeue of unknown outcome could have taken any element. A change
 //! of a counter, bank, key-value store or versioned register affects later replies.

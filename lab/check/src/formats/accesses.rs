@@ -1,10 +1,7 @@
 //! Parses and converts the accesses of transactions.
 //!
-//! An *access* is one read, write or append inside a transaction. Jepsen and Elle record a
-//! transaction as a list of them: `[[:append x 1] [:r x [1]] [:w y 2]]`.
-//!
-//! A *form* is a parsed JSON or EDN value. The *survey* collects the evidence from which the model
-//! of the whole history is inferred.
+//! Jepsen and Elle record a transaction as a list of accesses:
+//! `[[:append x 1] [:r x [1]] [:w y 2]]`.
 //!
 //! The value of a `:txn` can only be a list of accesses, so it is parsed at once. One question
 //! stays open until the model is known: `[:r x [1]]` may have read a list with one appended
@@ -15,9 +12,6 @@
 //! `[:r x nil]` is ambiguous too. In an invocation, nil is a placeholder for the result. In a
 //! reply, it is the result: an unwritten register or an empty list. It is parsed as `Read(None)`,
 //! a read with an unknown result, and `resolve_nil_reads` corrects that in replies.
-//!
-//! A *raw* value was parsed without knowing what it means, and keeps the structure of its text. To
-//! *intern* a key or a value is to store it in a table of the history, which gives it a number.
 
 use super::error::Expected;
 use super::form::{Form, Kind, Malformed, datum};

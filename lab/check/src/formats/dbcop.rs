@@ -1,8 +1,7 @@
 //! Parses the JSON histories of dbcop, a checker of transactional consistency.
 //!
-//! A history is an array of *sessions*, one for each client. A session is an array of transactions,
-//! and a transaction has *events*, which are its reads and writes of *variables* (keys). There are
-//! no times.
+//! A history is an array of sessions. A session is an array of transactions, and a transaction has
+//! `events`, which are its accesses. A key is a `variable`. There are no times.
 //!
 //! ```text
 //! {"params": {"id": 7},

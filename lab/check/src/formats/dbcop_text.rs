@@ -1,16 +1,14 @@
 //! Parses the text format (`.hist`) of dbcop, a checker of transactional consistency.
 //!
-//! A history has one *session* for each client: its transactions in order, without times.
-//!
 //! ```text
 //! [x:=1 y:=2] [y==2 x:=3]!   // The first session. Its second transaction was aborted.
 //! ---
 //! [x==1 z==?]                // The second session.
 //! ```
 //!
-//! Brackets enclose a transaction, whose reads and writes are called *events*. `x:=1` writes,
-//! `x==1` reads, and `x==?` reads the initial value. A transaction must end on the line where it
-//! begins, but a session continues until a line of dashes. [`super::sessions`] builds the history.
+//! Brackets enclose a transaction, with its accesses. `x:=1` writes, `x==1` reads, and `x==?` reads
+//! the initial value. A transaction must end on the line where it begins, but a session continues
+//! until a line of dashes. [`super::sessions`] builds the history.
 
 use std::io::BufRead;
 

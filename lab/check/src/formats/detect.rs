@@ -1,17 +1,12 @@
-//! Detects the format of an input from its *head*: its first [`HEAD_BYTES`] bytes.
+//! Detects the format of an input from its first [`HEAD_BYTES`] bytes.
 //!
 //! The head may end in the middle of a value, so it is searched as text and not parsed. A wrong
 //! guess can be overridden with `--format`. The formats are listed in [`super`].
 //!
-//! EDN is Clojure's notation, in which Jepsen writes its *events*: an invocation and a completion
-//! for each operation. `Events` is the same in JSON. `Synod`, our own format, has one JSON line for
-//! each whole operation.
-//!
-//! Two values of `Format` cover several notations, because a new variant of that public enum would
-//! break the programs that match on it. `Cases` stands for small whole histories, either as JSON
-//! objects with `ops` or in textbook notation (`P1: w(x,1)`). `Dbcop` stands for transactions
-//! without times, in dbcop's JSON, dbcop's text or Plume's text. The reader tells the notations
-//! apart later.
+//! Two values of `Format` cover several notations, for the reason given there. `Cases` stands for
+//! small whole histories, either as JSON objects with `ops` or in textbook notation (`P1: w(x,1)`).
+//! `Dbcop` stands for transactions without times, in dbcop's JSON, dbcop's text or Plume's text.
+//! The reader tells the notations apart later.
 
 use super::encoding::UTF8_BOM;
 use super::error::{ImportError, Place, found};

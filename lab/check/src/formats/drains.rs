@@ -1,9 +1,9 @@
 //! Expands the drains that got no reply into single dequeues.
 //!
-//! A *drain* takes elements from a queue until it is empty. The models know only dequeues, so a
-//! completed drain is stored as one dequeue for each element that it returned. A drain without a
-//! reply may have taken any number of elements. Stored as a single dequeue, it could explain the
-//! absence of only one, and the others would be reported as lost.
+//! The models know only dequeues, so a completed drain is stored as one dequeue for each element
+//! that it returned. A drain without a reply may have taken any number of elements. Stored as a
+//! single dequeue, it could explain the absence of only one, and the others would be reported as
+//! lost.
 //!
 //! So a drain without a reply becomes one dequeue of unknown outcome for each element that may have
 //! gone in and never came out. After enqueues of 1, 2 and 3 and a dequeue of 1, for example, it

@@ -16,9 +16,8 @@
 //! - The `revision` of a reply or a watch response becomes 0. Revisions start at 1, so there 0 does
 //!   mean "not recorded".
 //!
-//! A *form* is a parsed JSON or EDN value. Its method `get_some` treats a field of `null` as
-//! missing, and `get` does not. `fields::check` refuses an object in which the name of a field
-//! looks misspelt, because that field would otherwise count as missing.
+//! `fields::check` refuses an object in which the name of a field looks misspelt, because that
+//! field would otherwise count as missing.
 
 use super::fields;
 use super::form::{Form, Malformed, datum};

@@ -1,6 +1,6 @@
 //! Parses histories of events: the EDN of Jepsen, Knossos and Elle, and the same maps in JSON.
 //!
-//! An operation is two *events* of one process, its invocation and its completion:
+//! An operation is two events of one process:
 //!
 //! ```text
 //! {:process 0, :type :invoke, :f :read, :value nil}
@@ -9,14 +9,10 @@
 //!
 //! A completion of type `:fail` means that the operation did not happen, and `:info` that it may
 //! have. The order of the events in the input says which came first. An event may also have a
-//! `:time`, which is corrected later if it contradicts that order. Times are converted to integers,
-//! called *ticks*.
+//! `:time`, which is corrected later if it contradicts that order.
 //!
-//! This file parses single events. `super::script` collects them in a *script*, and builds the
+//! This file parses single events. `super::script` collects them in a script, and builds the
 //! history only after the last one, because the meaning of a value can depend on all events.
-//!
-//! A *form* is a parsed JSON or EDN value. Its method `get_some` treats a field of nil as missing,
-//! and `get` does not.
 
 use std::io::BufRead;
 
@@ -70,7 +66,7 @@ struct EventParser<'a> {
     script: Script,
     /// Refuses misspelt field names.
     field_checker: FieldChecker,
-    /// The user's names for functions. The *function* of an operation is its `:f`.
+    /// The user's names for functions.
     mapping: &'a Mapping,
     time_scale: TimeScale,
 }

@@ -1,8 +1,7 @@
 //! Parses EDN and JSON, the notations of histories, into one kind of tree.
 //!
-//! EDN is Clojure's notation, which Jepsen, Knossos and Elle use. `{:f :write, :value [1 nil]}` is
-//! `{"f": "write", "value": [1, null]}` in JSON. The two differ little, so one recursive-descent
-//! parser reads both, in one pass.
+//! `{:f :write, :value [1 nil]}` is `{"f": "write", "value": [1, null]}` in JSON. The two differ
+//! little, so one recursive-descent parser reads both, in one pass.
 //!
 //! A value with everything inside it is a [`Form`], as Clojure calls it. Forms borrow from the
 //! text, and know their offset in it, so that an importer can say "line 7, column 12: expected a

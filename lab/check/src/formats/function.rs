@@ -1,5 +1,4 @@
-//! The *function* of an operation, which is Jepsen's term for what it does: the `read` of
-//! `:f :read`.
+//! The functions of operations: the `read` of `:f :read`.
 //!
 //! Tools have different names for one function, such as `read`, `get` and `r`. This file has the
 //! built-in names, and the [`Mapping`] with which a user adds more. An unknown name is an error,

@@ -143,8 +143,8 @@ fn has_nil_read(history: &History) -> bool {
 /// register held 0.
 fn values_read(history: &History, position: usize) -> impl Iterator<Item = (Key, Value)> {
     let operation = &history.operations[position];
-    // A plain operation reads through its call, and a transaction through its *accesses*, which are
-    // the reads and writes inside it. No operation has both.
+    // A plain operation reads through its call, and a transaction through its accesses. No
+    // operation has both.
     let of_call = match operation.call {
         // `value_written` is `None` if the operation failed or the comparison was refused.
         Call::Cas { expected, .. } if operation.value_written().is_some() => Some(expected),

@@ -3,18 +3,11 @@
 //! The same text means different things in different histories. `:add 5` puts an element into a
 //! set, or increments a counter. `:read [7 1]` returns the value 1 of the key 7, the members of a
 //! set, or a value with its version. An [`Interpretation`] fixes one meaning for a whole history:
-//! its model, its workload, and whether its values are *keyed*, which means `[key value]`. What the
-//! user has not chosen comes from the [`Survey`].
+//! its model, its workload, and whether its values are keyed. What the user has not chosen comes
+//! from the [`Survey`].
 //!
 //! An operation that does not belong to the model is refused, because a verdict about it would be
 //! meaningless.
-//!
-//! A *raw* value still has the structure of its text. The *survey* has looked at all raw values of
-//! the history. The *model* is the kind of object under test, such as a register or a queue, and a
-//! *function* is what an operation does, such as `read`. The *workload* is the kind of test:
-//! operations of a model, a Kafka-style log, an echo service, or a generator of unique IDs. An
-//! *access* is one read, write or append inside a transaction. The `Builder` collects the history.
-//! It stores each key and each value once, and refers to it by a number (`Key`, `Value`).
 
 use super::error::Expected;
 use super::function::Function;

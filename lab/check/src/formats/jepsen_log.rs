@@ -1,8 +1,7 @@
 //! Parses Jepsen's text log and its `history.txt`, which have one event in a line.
 //!
-//! An *event* is the invocation or the completion of an operation. It has four *cells*: process,
-//! type, function and value. They are written in EDN, Clojure's notation for data, in which a
-//! *keyword* such as `:ok` starts with a colon. What stands around the cells varies:
+//! An event has four *cells*: process, type, function and value. They are written in EDN. What
+//! stands around the cells varies:
 //!
 //! | source | line |
 //! |---|---|

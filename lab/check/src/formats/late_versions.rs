@@ -1,8 +1,8 @@
 //! Matches the valueless writes of a versioned register with the versions that they created.
 //!
-//! A *valueless* write timed out before its client had recorded its value (see [`super::late`]). A
-//! versioned register counts its writes, so a read of `[4 8]` shows which write stored the 8: the
-//! fourth. If no answered write reports version 4, a write of unknown outcome created it.
+//! [`super::late`] defines valueless writes. A versioned register counts its writes, so a read of
+//! `[4 8]` shows which write stored the 8: the fourth. If no answered write reports version 4, a
+//! write of unknown outcome created it.
 //!
 //! That write took effect before any reply with version 4 or higher arrived. This is the version's
 //! *deadline*. The version goes to the last valueless write that was invoked by then. The earlier

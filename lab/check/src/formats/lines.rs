@@ -10,14 +10,10 @@
 //! `info` if it is unknown. Operations on etcd's store have `request` and `reply` instead of `f`
 //! and `value`, and a `watch` line is a recorded stream; [`super::etcd_lines`] parses both.
 //!
-//! What a value means depends on the *model*: the kind of object under test, such as a register or
-//! a set. The model may have to be inferred from all lines, so reading has two passes. The first
-//! parses each line into a [`PendingOperation`], and notes its value in the [`Survey`], which
-//! collects the evidence for the model. The second converts the operations with the
-//! [`Interpretation`], which is the one meaning that is then chosen for all values.
-//!
-//! A *form* is a parsed JSON value. Its method `get` returns a field, and `get_some` does the same
-//! but treats `null` as missing.
+//! What a value means depends on the model, which may have to be inferred from all lines, so
+//! reading has two passes. The first parses each line into a [`PendingOperation`], and notes its
+//! value in the [`Survey`]. The second converts the operations with the [`Interpretation`] that is
+//! then chosen.
 
 use std::io::BufRead;
 
@@ -135,8 +131,7 @@ pub(super) struct LineBuffer<'a> {
     builder: Builder,
     mapping: &'a Mapping,
     field_checker: FieldChecker,
-    /// Converts the input's times to integers, called *ticks*. From the first time with a fraction
-    /// on, it uses a finer unit: 1.5 becomes 1,500,000,000.
+    /// Converts the input's times to ticks.
     time_scale: TimeScale,
     survey: Survey,
     pending: Chunked<PendingOperation>,

@@ -1,8 +1,7 @@
 //! Parses the operations of Kafka-style logs, as Jepsen and Maelstrom record them.
 //!
-//! Each key is a log of *records*: messages with their offsets. A *send* appends a message, and a
-//! *poll* returns the next records. The value of an operation is a list of such *steps*, which has
-//! several members only in a transaction.
+//! `crate::guarantees::log` defines their terms, and checks them. The value of an operation is a
+//! list of sends and polls, its *steps*, which has several members only in a transaction.
 //!
 //! | step | invocation | completion |
 //! |---|---|---|
@@ -10,17 +9,16 @@
 //! | poll | `[:poll]` | `[:poll {key [[offset message] ..]}]` |
 //!
 //! `Call` has no variants for logs, so these operations are stored as transactions on lists: a send
-//! as an append, and a poll as a read. Each such append or read is an *access*.
-//! `crate::guarantees::log` checks them.
+//! as an append, and a poll as a read.
 //!
-//! An *assignment* (`assign` or `subscribe`) lists the keys that its process polls from then on.
-//! The check needs it, because the process may then continue at any offset. It is stored as a
+//! An assignment (`assign` or `subscribe`) lists the keys that its process polls from then on. The
+//! check needs it, because the process may then continue at any offset. It is stored as a
 //! transaction too, only so that the builder pairs its invocation with its completion.
 //! `take_assignments` then moves it from the history to the `Log`, which holds what a history
 //! cannot.
 //!
-//! A value is converted in two stages. `parse_steps` turns a *form*, which is a parsed JSON or EDN
-//! value, into steps. Once the history is known to be a log, `call` and `reply` convert the steps.
+//! A value is converted in two stages. `parse_steps` turns a form into steps. Once the history is
+//! known to be a log, `call` and `reply` convert the steps.
 
 use super::error::Expected;
 use super::form::{Form, Kind, Malformed, datum};

@@ -17,9 +17,13 @@
 //! of `Format` with other formats, because a new variant of that public enum would break the
 //! programs that match on it.
 //!
-//! The *model* of a history is the kind of object under test, such as a register or a queue. Two
-//! kinds of tests, or *workloads*, have no model: Kafka-style logs, and services that echo each
-//! request. A `Recording` is a history together with its workload, and so can hold those too.
+//! Two workloads have no model: Kafka-style logs, and services that echo each request. A
+//! `Recording` is a history together with its workload, and so can hold those too.
+//!
+//! An *event* is the invocation or the completion of an operation, and its *function* is what it
+//! does, such as `read`. Jepsen writes events in *EDN*, Clojure's notation for data. A *form* is a
+//! parsed JSON or EDN value. A *raw* value still has the structure of its text. A history is
+//! *keyed* if its values are `[key value]`. Times are converted to integers, called *ticks*.
 //!
 //! An input passes through these stages:
 //!

@@ -1,6 +1,5 @@
 //! The options for reading an input: its format, its model and what else it may not say itself.
 //!
-//! The *model* is the kind of object that the history tests, such as a register, a set or a queue.
 //! Every option can be left out, and is then inferred from the input.
 
 use super::function::Mapping;

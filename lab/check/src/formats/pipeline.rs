@@ -1,10 +1,10 @@
 //! Parses a long JSON or EDN input on several threads, and delivers its values in the order of the
 //! input.
 //!
-//! The calling thread splits the text into *pieces*, one for each top-level value, and groups them
-//! into numbered *batches*. Workers parse the pieces into *forms*, which are trees. The consumer
-//! must see these in order, because the order of events is a history's real time. So the workers
-//! take *turns*: the one with the next batch calls the consumer, while the others parse.
+//! The calling thread splits the text into pieces, and groups them into numbered *batches*. Workers
+//! parse the pieces into forms. The consumer must see these in order, because the order of events
+//! is a history's real time. So the workers take *turns*: the one with the next batch calls the
+//! consumer, while the others parse.
 //!
 //! A form borrows from the text of its batch. That is why a worker calls the consumer itself,
 //! instead of sending its forms to another thread.

@@ -1,8 +1,8 @@
 //! Parses the text format of PolySI, Plume and IsoVista, three checkers of isolation levels.
 //!
-//! Each line is an *access*: one read or write of a transaction. It is
-//! `r(key,value,session,transaction)` or `w(key,value,session,transaction)`, where a *session* is
-//! one client. For example, `r(1,5,0,2)` says that transaction 2 of session 0 read 5 from key 1.
+//! Each line is an access: `r(key,value,session,transaction)` or
+//! `w(key,value,session,transaction)`. For example, `r(1,5,0,2)` says that transaction 2 of session
+//! 0 read 5 from key 1.
 //!
 //! The lines of different transactions may be interleaved. There are no times: a session runs its
 //! transactions in the order of their first lines. [`super::sessions`] builds the history.

@@ -1,13 +1,11 @@
 //! A value as it is written in the input, before the whole history determines its meaning.
 //!
 //! `[7 1]` may be the element 1 of the queue 7, a pair that is a value by itself, the two members
-//! of a set, or a value with its version. So a *raw value* keeps the structure of its text, and
+//! of a set, or a value with its version. So a raw value keeps the structure of its text, and
 //! [`super::interpretation`] converts it once the meaning is known.
 //!
 //! All raw values of an input are in memory at once, so they must be small. *Scalars* (nil,
 //! booleans, numbers and texts) are interned, and a scalar or a pair of them needs no allocation.
-//! To *intern* a scalar is to store it once in the history's table, and to refer to it by its
-//! number, a `Value`. A *form* is a parsed JSON or EDN value.
 
 use super::error::Expected;
 use super::form::{Form, Kind, datum};
@@ -41,8 +39,7 @@ pub(super) enum RawValue {
     Steps(Box<[Step]>),
 }
 
-/// One step of an operation on a Kafka-style log, which the `Key` names. A *send* appends a
-/// message, and a *poll* returns the next messages with their offsets.
+/// One step of an operation on a Kafka-style log, which the `Key` names.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Step {
     /// The value is the message in an invocation, and `[offset message]` in a completion.

@@ -1,18 +1,16 @@
 //! Converts the buffered events of a history to operations.
 //!
-//! An [`Event`] is the invocation or the completion of an operation, with its value still as it was
-//! written. [`super::script`] buffers the events and chooses an [`Interpretation`] of their values.
-//! A [`Replay`] then converts each value, and passes the event to the [`Builder`], which pairs it
-//! with the other event of its operation.
+//! An [`Event`] still has its raw value. [`super::script`] buffers the events and chooses an
+//! [`Interpretation`] of their values. A [`Replay`] then converts each value, and passes the event
+//! to the [`Builder`], which pairs it with the other event of its operation.
 //!
 //! Three kinds of operations can be finished only when the whole history is known. The replay notes
 //! them, and at its end calls a module for each:
 //!
-//! - `stamped`: the store added a version to a written value, so reads return this *stamped* value
+//! - `stamped`: the store added a version to a written value, so reads return this stamped value
 //!   instead of the one in the call.
-//! - `late`: a client records the value of a write only in its completion, as a *late* value, and
-//!   the write timed out.
-//! - `drains`: a *drain*, which takes all elements of a queue, got no reply.
+//! - `late`: a client records the value of a write only in its completion, and the write timed out.
+//! - `drains`: a drain got no reply.
 
 use super::error::Expected;
 use super::function::Function;
@@ -74,8 +72,7 @@ pub(super) struct Event {
     /// The input's own number for the event.
     pub(super) id: Option<u64>,
     pub(super) line: u32,
-    /// Whether this invokes a *final read*: one that is marked with `:final? true`, because the
-    /// test made it at its end, when the store should have converged.
+    /// Whether this invokes a read that is marked with `:final? true`.
     pub(super) is_final_read: bool,
     /// Set if this is the failure of a compare-and-set, and the input says why it failed.
     pub(super) refusal: Option<Refusal>,
@@ -161,7 +158,7 @@ impl Replay {
         let call = call.clone();
         let stamped_value = self.interpretation.stamped_value(builder, &call, &value);
         let (corrected_call, reply) = self.interpretation.reply(builder, function, &call, value)?;
-        // A *corrected call* has a value that only the completion recorded, and replaces the call.
+        // The corrected call replaces that of the invocation.
         self.has_late_values |= corrected_call.is_some();
         builder.complete(process, corrected_call, Outcome::Ok(reply), time, line);
         if let Some(stamped_value) = stamped_value {

@@ -1,8 +1,7 @@
 //! Converts the value of a successful completion to the [`Reply`] that its model expects.
 //!
 //! This is a step of [`super::interpretation`], which has already removed the key from the value,
-//! and which handles transactions itself. It has also chosen the *model*: the kind of object under
-//! test, such as a register, a set or a bank with accounts.
+//! and which handles transactions itself.
 //!
 //! `Reply::Done` says only that the call succeeded, so a read with that reply agrees with every
 //! state. `Reply::Flag` says whether the call had an effect.

@@ -11,10 +11,7 @@
 //! wrote these files, so only the fields that give an object its structure are required. Any other
 //! missing field stands for Go's zero value, or for `UNRECORDED`, a number that is not checked.
 //!
-//! A *revision* numbers the changes of etcd's whole store, and a key's *version* counts the writes
-//! of that key. A *form* is a parsed JSON value. Its method `get` returns a field, and `get_some`
-//! does the same but treats `null` as missing. `int(object, name, default)`, `text`, `flag` and
-//! `list` read optional fields.
+//! `int(object, name, default)`, `text`, `flag` and `list` read optional fields.
 
 use std::io::BufRead;
 

@@ -4,11 +4,11 @@
 //! meaning of a value such as `[7 1]` depends on the whole history (see [`super::survey`]). After
 //! the last event, [`super::replay`] converts the script to operations.
 //!
-//! The *survey* collects the evidence for that meaning. `[7 1]` is either the value 1 of the key 7
-//! (`Keys::Each`, a *keyed* history), or a value by itself (`Keys::One`). If the survey cannot tell
-//! which, and the history has no invocations, both histories are built and checked. The input is
-//! accepted if their verdicts agree. Otherwise the user must choose, because a guess could give the
-//! wrong verdict. The user must also choose if the input is too long to be checked twice.
+//! `[7 1]` is either the value 1 of the key 7 (`Keys::Each`), or a value by itself (`Keys::One`).
+//! If the survey cannot tell which, and the history has no invocations, both histories are built
+//! and checked. The input is accepted if their verdicts agree. Otherwise the user must choose,
+//! because a guess could give the wrong verdict. The user must also choose if the input is too long
+//! to be checked twice.
 
 use std::collections::BTreeSet;
 

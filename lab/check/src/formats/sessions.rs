@@ -1,11 +1,9 @@
 //! Builds a history from sessions of transactions without times, for the formats of dbcop and
-//! Plume, two checkers of isolation levels.
+//! Plume.
 //!
-//! A *session* is one client's sequence of transactions, and becomes a process. Nothing is known
-//! about the order of different sessions. So a transaction's position in the input serves as its
-//! time, and [`Clock::PerProcess`] keeps the checkers from comparing times across sessions. An
-//! *access* is one read or write of a transaction, and a *variable* is what these formats call a
-//! key.
+//! Each session becomes a process. Nothing is known about the order of different sessions. So a
+//! transaction's position in the input serves as its time, and [`Clock::PerProcess`] keeps the
+//! checkers from comparing times across sessions.
 
 use super::options::Options;
 use super::{accesses, initial};

@@ -5,9 +5,6 @@
 //! *enclosing* vector or list. A [`Splitter`] steps into that, and returns the text of each map as
 //! a [`Piece`]. It finds the end of a piece by counting the brackets outside of strings and
 //! comments, and checks nothing else. [`super::form`] parses the content.
-//!
-//! EDN is the notation of Clojure, in which Jepsen writes its histories. A *form* is any JSON or
-//! EDN value. A *place* is a line and a column, for errors.
 
 use std::io::BufRead;
 

@@ -1,9 +1,9 @@
 //! Learns which field of a stamped value holds the plain value.
 //!
-//! A call writes the *plain* value 7, and its reply has the *stamped* value
-//! `{:value 7, :version 1}` (see [`super::stamped`]). The replies thus show that the field `:value`
-//! holds the plain value. A read of `{:value 9, :version 2}` then needs a write of 9, and a write
-//! of 2 cannot explain it. In a list such as `[7 1]`, a field is a position.
+//! A call writes the plain value 7, and its reply has the stamped value `{:value 7, :version 1}`
+//! (see [`super::stamped`]). The replies thus show that the field `:value` holds the plain value. A
+//! read of `{:value 9, :version 2}` then needs a write of 9, and a write of 2 cannot explain it. In
+//! a list such as `[7 1]`, a field is a position.
 //!
 //! The method is our own. It parses each stamped value once.
 

@@ -1,19 +1,15 @@
 //! Surveys the functions and values of a whole history, to infer what the input does not declare:
-//! the model, and the meaning of pairs. A *function* is what an operation does, such as `read`. The
-//! *model* is the kind of object that the history is about, such as a register or a queue.
+//! the model, and the meaning of pairs.
 //!
-//! Jepsen writes an operation on one of many independent objects as `[key value]`; such a history
-//! is *keyed*. Its etcd tests write a value as `[version value]`. A pair may also be a plain value.
-//! A single `:write [7 1]` does not show which is meant, but the whole history does. If it is
-//! keyed, every call has a key, even a call that has no argument: `:read [7 nil]`.
+//! Jepsen writes an operation on one of many independent objects as `[key value]`. Its etcd tests
+//! write a value as `[version value]`. A pair may also be a plain value. A single `:write [7 1]`
+//! does not show which is meant, but the whole history does. If it is keyed, every call has a key,
+//! even a call that has no argument: `:read [7 nil]`.
 //!
 //! The survey sees each value once, and keeps only flags: what speaks for an interpretation, and
 //! what rules it out. It keeps these flags twice, for the whole values and for the second members
 //! of pairs, because it learns only at the end which of them are the real values. The rules are our
 //! own. `super::interpretation` applies the result.
-//!
-//! A *raw* value still has the structure of its text. An *access* is one read, write or append
-//! inside a transaction, such as `[:r x 1]`.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;

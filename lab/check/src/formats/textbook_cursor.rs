@@ -7,8 +7,8 @@
 //! *Filler* is what may stand between operations without any meaning: separators, markup, and the
 //! dashes and arrows with which books draw a *time line*.
 //!
-//! The cursor reads a line whose punctuation has been made *plain*: `ｗ（ｘ）` has become `w(x)`.
-//! The marks `——`, `……` and `、` of a Chinese keyboard remain, because each has two meanings.
+//! The cursor reads a line whose punctuation has been made plain: `ｗ（ｘ）` has become `w(x)`. The
+//! marks `——`, `……` and `、` of a Chinese keyboard remain, because each has two meanings.
 
 use crate::formats::error::{ImportError, Place, found};
 use crate::history::{Datum, NEVER, Time};

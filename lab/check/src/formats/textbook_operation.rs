@@ -2,9 +2,8 @@
 //! `w(x,1)`, `write x 1`, `Wx1`, `x.write(1)` or `x := 1`. [`super::textbook`] describes the rest
 //! of the notation.
 //!
-//! The *verb* is the word for read or write, and an *index* may follow it, as in `W1(x)a`. A *time
-//! line* is the dashes and arrows that books draw between operations. `Mapping` has the verbs that
-//! the user has declared with `--map`.
+//! The *verb* is the word for read or write, and an *index* may follow it, as in `W1(x)a`.
+//! `Mapping` has the verbs that the user has declared with `--map`.
 //!
 //! Each spelling has a function that returns `None` if the text is not in that spelling. None of
 //! them guesses, because a misread operation would change the verdict. A read without its value, or

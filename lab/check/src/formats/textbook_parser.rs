@@ -9,8 +9,8 @@
 //!
 //! A line is a series of three kinds of parts: a *declaration* of the initial value, a *label* that
 //! names a process, and an operation of the last named process. A label at the end of its line is a
-//! *heading*, and applies to the lines below it. *Filler*, such as arrows and semicolons, may stand
-//! between the parts. Any other text is an error, since it may be a mistyped operation.
+//! *heading*, and applies to the lines below it. Filler may stand between the parts. Any other text
+//! is an error, since it may be a mistyped operation.
 //!
 //! An operation may have an *index*, the `1` of `w1(x,1)`, which names its process if no label
 //! does. A *compact* operation is a single word, such as `Wx1`.

@@ -1,4 +1,4 @@
-//! Converts the times of an input to integers, called *ticks*.
+//! Converts the times of an input to ticks.
 //!
 //! Integer times are kept as they are. From the first time with a fraction on, all times are
 //! multiplied by a power of ten, including those that were already read. For example, the times 1
@@ -7,8 +7,6 @@
 //! Decimals are converted exactly, because a float cannot hold a Unix time in nanoseconds. Digits
 //! below one tick are dropped. That can make two times equal, but never reverses their order.
 //! Operations with equal times count as concurrent, so this never causes a false violation.
-//!
-//! A *form* is a parsed JSON or EDN value.
 
 use super::form::{Form, Kind, Malformed};
 use crate::history::{NEVER, Time};

@@ -4,9 +4,6 @@
 //! possible structure. It is parsed here, while an error can still name its column. Any other value
 //! may have several meanings: `[7 1]` can be a pair, or the value 1 of the key 7. It stays a plain
 //! [`RawValue`] until [`super::interpretation`] has seen the whole history.
-//!
-//! The *function* is what the operation does, such as `read`. A *form* is a parsed JSON or EDN
-//! value. The *survey* collects the evidence from which the model of the history is inferred.
 
 use super::form::{Form, Kind, Malformed, datum};
 use super::function::{Function, Mapping};

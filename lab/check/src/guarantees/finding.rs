@@ -1,8 +1,7 @@
 //! The list of guarantees, and the finding on one of them: its verdict, and the text that explains
 //! a violation.
 //!
-//! A *guarantee* is a property that only some workloads have, such as a bank's constant total. It
-//! is reported beside the consistency levels, and can be required like one.
+//! A guarantee is reported beside the consistency levels, and can be required like one.
 
 use std::fmt::Write as _;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! The guarantees of Kafka-style logs. Each key is an append-only log of messages at increasing,
 //! possibly sparse offsets. A *send* appends a message and returns its offset. A *poll* returns the
-//! next messages of the keys that its process has chosen with `assign`.
+//! next messages of the keys that its process has chosen in an *assignment*, with `assign`.
 //!
 //! The invariants are those of Jepsen's `kafka` workload, which Maelstrom uses too:
 //! - an offset has one message, and a message has one offset;
@@ -29,8 +29,7 @@ use crate::verdict::{Evidence, Exhausted, Finding, Level, Limit, Verdict};
 /// The part of a log workload's recording that a [`History`] cannot hold.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Log {
-    /// A history has no offsets, so each message is stored together with its offset as one value,
-    /// a *record*. This table takes the records apart again.
+    /// This table takes the records apart again.
     records: Records,
     /// The `assign` and `subscribe` operations, which the importer has moved out of the history.
     pub(crate) assignments: Vec<Assignment>,
@@ -129,7 +128,7 @@ fn unknown(limit: Limit, progress: impl Into<String>) -> Verdict {
 /// at one instant on all its keys, but the rules look at each key alone. A poll of several keys
 /// needs no such instant, because it need not return the newest messages.
 ///
-/// Each send, and each key of a poll, is stored as one *access*. The access of a send is an append.
+/// Each send, and each key of a poll, is one access. The access of a send is an append.
 fn has_transactions(history: &History) -> bool {
     (0..history.operations.len() as u32).any(|position| {
         let accesses = history.accesses(position);

@@ -1,7 +1,5 @@
-//! Checks the rules of Kafka-style logs, which `log` lists. Each key is a log. A *send* appends a
-//! message and returns its offset, and a *poll* returns a consumer's next messages. In an
-//! *assignment* a consumer chooses the keys that it polls, and may start at any offset. In a
-//! *rebalance* the system moves a consumer without being asked.
+//! Checks the rules of Kafka-style logs, which `log` lists. After an assignment, a consumer may
+//! start at any offset.
 //!
 //! No search is needed, because the replies state the order: each names the offsets of its
 //! messages. An *observation* is one such statement. All observations are merged into one sorted
@@ -10,10 +8,6 @@
 //!
 //! Offsets may be sparse, so a gap alone proves nothing. A consumer that polls offset 3 and then 5
 //! has skipped a message only if some other reply shows one at offset 4.
-//!
-//! Operations are named by their positions in the history, which is sorted by invocation. Each is
-//! stored as a transaction on lists. Its *accesses* are an append for each send, and a read for
-//! each key that a poll returned.
 
 use std::collections::BTreeMap;
 

@@ -1,12 +1,10 @@
-//! How the operations on a Kafka-style log are stored in a history. Each key is a log: a *send*
-//! appends a message and returns its offset, and a *poll* returns the next messages. `log` has the
-//! guarantees.
+//! How the operations on a Kafka-style log are stored in a history.  `log` has the guarantees.
 //!
 //! A history has transactions on lists, but no offsets. So a message together with its offset is
 //! stored as one value, a *record*, such as `[3 "a"]` for the message "a" at offset 3.
 //!
-//! - A send is a transaction with one *access*, an append. Its call appends the bare message,
-//!   because the offset is not yet known. Its reply appends the record.
+//! - A send is a transaction with one access, an append. Its call appends the bare message, because
+//!   the offset is not yet known. Its reply appends the record.
 //! - A poll is a transaction whose reply has one access for each key, which reads a list of
 //!   records.
 

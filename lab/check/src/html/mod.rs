@@ -9,9 +9,6 @@
 //! This file turns a history and a report into the data that the script draws. `render` inserts
 //! them into the template, which is `page.html`, `page.css` and `page.js`. If a history has more
 //! than `OPERATIONS_SHOWN_MAX` operations, the page shows a window around the first violation.
-//!
-//! A *finding* is the verdict on one consistency level, and its *evidence* is the operations that
-//! show a violation.
 
 mod render;
 
@@ -115,8 +112,7 @@ fn staleness_json(staleness: &Staleness) -> Json {
     })
 }
 
-/// A finding as the script reads it. It names operations by their *place*: their index among the
-/// bars, which differs from their position in the history if only a window is shown.
+/// A finding as the script reads it. It names operations by their place among the bars.
 fn finding_json(
     history: &History,
     shown: &ShownOperations,

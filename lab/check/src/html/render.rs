@@ -1,8 +1,8 @@
 //! The data that the page draws, for any model, and the template that it is inserted into.
 //!
 //! Each operation on the page is a *bar*. A long history is shown only in part, so an operation has
-//! two numbers: its *position* in the history, and its *place* among the bars. The script,
-//! `page.js`, knows only places.
+//! two numbers: its position in the history, and its *place* among the bars. The script, `page.js`,
+//! knows only places.
 //!
 //! The bars are stored by column, with one JSON array for each of their fields. An object for each
 //! bar would repeat the names of the fields up to a quarter of a million times.

@@ -1,13 +1,7 @@
 //! Runs the [`search`](super::search) on a history, with the model that the history names.
 //!
-//! The search tries the orders of the operations until one explains all replies. It is generic over
-//! the *model*, the sequential specification of the object, and knows only its own list of
-//! *entries*: the operations that took effect, or may have. This file builds that list, and
-//! translates the result into a verdict that names positions in the history.
-//!
-//! The search goes through the completions of the entries in order of time. It *passes* a
-//! completion once it has an order that contains that entry. If no order gets past some completion,
-//! the search is *stuck* at that entry, and the history is not linearizable.
+//! The search is generic over the model, and knows only its own list of entries. This file builds
+//! that list, and translates the result into a verdict that names positions in the history.
 
 use std::collections::BTreeSet;
 

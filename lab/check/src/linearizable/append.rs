@@ -2,20 +2,20 @@
 //! linearizability can be checked without a search.
 //!
 //! A put replaces the key's text and an append extends it, so a get shows the order of all writes
-//! since the last put. A *piece* is the text of one put or append. If "x" was put and "a" and "b"
-//! were appended, the replies "xb" and "xba" give this order: put "x", append "b", get "xb", append
-//! "a", get "xba". No other write can come in between, so these operations are one *block*.
+//! since the last put. A *fragment* is the text of one put or append. If "x" was put and "a" and
+//! "b" were appended, the replies "xb" and "xba" give this order: put "x", append "b", get "xb",
+//! append "a", get "xba". No other write can come in between, so these operations are one block.
 //!
 //! A write that no get shows is a block of its own. It can go between any two blocks: the gets of
 //! the earlier block are over, and the next put replaces the text before another get sees it.
 //!
-//! Each piece in a block's text is an *occurrence*. If several appends have the same text, real
+//! Each fragment in a block's text is an *occurrence*. If several appends have the same text, real
 //! time must say which of them wrote an occurrence (see `only_writer`). If that leaves a choice,
 //! this algorithm declines, and the general search decides.
 //!
 //! This grouping is our own. Cutting the replies takes a binary search for each occurrence, and
 //! finding an occurrence's writer takes a scan of its block up to there. `append_texts` collects
-//! the pieces, and `blocks` checks the result against real time.
+//! the fragments, and `blocks` checks the result against real time.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;

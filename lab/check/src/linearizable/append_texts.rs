@@ -1,13 +1,10 @@
 //! Collects the texts that were written to a key and read from it, for the module `append`.
 //!
-//! A put replaces the key's text, an append extends it, and a get returns it. The module `append`
-//! checks linearizability without a search, by deriving the order of the writes from the replies of
-//! the gets. In a history, a put is a `Call::Write` and a get is a `Call::Read`.
+//! In a history, a put is a `Call::Write` and a get is a `Call::Read`.
 //!
-//! A *piece* is a text that a put or an append wrote. The reply of a get is a sequence of pieces,
-//! without separators. If no piece is a prefix of another, a reply can be cut into pieces in only
-//! one way. With the pieces "a", "b" and "ab", the reply "ab" would be ambiguous. `append` then
-//! *declines*, and the slower search over all orders decides.
+//! The reply of a get is a sequence of fragments, without separators. If no fragment is a prefix of
+//! another, a reply can be cut in only one way. With the fragments "a", "b" and "ab", the reply
+//! "ab" would be ambiguous. `append` then declines.
 
 use super::blocks::Unplaced;
 use crate::history::{Call, Datum, History, Outcome, Reply, Value};

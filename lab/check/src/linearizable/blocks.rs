@@ -1,10 +1,9 @@
 //! Linearizability in O(n log n), if every reply determines its place in the order of writes.
 //!
 //! A *block* is a group of operations that must be contiguous in every linearization: a write with
-//! its reads, a chain of compare-and-sets, or a put with the appends and gets that grew from it.
-//! A *shortcut* is an algorithm for one kind of object that avoids the search over all orders. It
-//! finds the blocks, and gives each operation a *position* in its block. Operations with equal
-//! positions may have any order. This module checks the result against real time.
+//! its reads, a chain of compare-and-sets, or a put with the appends and gets that grew from it. A
+//! shortcut finds the blocks, and gives each operation a *position* in its block. Operations with
+//! equal positions may have any order. This module checks the result against real time.
 //!
 //! A block's *zone* is given by its earliest completion and its latest invocation. Block A must
 //! come before block B if A's earliest completion precedes B's latest invocation. For example, a

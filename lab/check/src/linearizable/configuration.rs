@@ -1,15 +1,11 @@
 //! A configuration: a point that the [`search`](super::search) has reached.
 //!
-//! The search *places* operations one after another, which means that it appends them to an order.
 //! Many orders lead to the same configuration, and all of those can be continued in the same ways.
 //! So the search remembers each configuration, and explores it only once. The remembered
 //! configurations take most of the search's memory, so this type is kept small.
 //!
-//! An *entry* is an operation of the search's input. The search goes through the entries'
-//! completions in order of time, and *passes* a completion once its entry is placed. The *stage* is
-//! the number of passed completions. An entry is *open* if it is in progress at the next
-//! completion. While it is open it has a *slot*: the bit that says whether it is placed. Other
-//! entries need no bit: those that have completed are all placed, and none of the later ones is.
+//! Only the open entries have a bit. The others need none: those that have completed are all
+//! placed, and none of the later ones is.
 
 use super::plan::Plan;
 use super::states::NO_STATE;

@@ -1,11 +1,10 @@
 //! Keeps the order of a queue's drains in the [`search`](super::search).
 //!
-//! A *drain* is one call that took elements until the queue was empty. The history has one *take*
-//! for each element, and a last one that found nothing. All have the times of the whole call, so
-//! the search alone would place them in any order. After enqueues of 1, 2 and 2, it would accept a
-//! drain that returned `[2 2 1]`.
+//! The history has one dequeue for each element of a drain, and a last one that found nothing. All
+//! have the times of the whole call, so the search alone would place them in any order. After
+//! enqueues of 1, 2 and 2, it would accept a drain that returned `[2 2 1]`.
 //!
-//! So each take gets its *turn* in its drain, and the model's state says whose turn it is. The
+//! So each dequeue gets its *turn* in its drain, and the model's state says whose turn it is. The
 //! method is our own. It adds a number to the state for each drain in progress.
 
 use foldhash::fast::FixedState;

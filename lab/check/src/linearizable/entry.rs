@@ -1,12 +1,6 @@
 //! The input and the result of a [`search`](super::search).
 //!
-//! The search looks for a *linearization*: an order of the operations that respects real time, and
-//! in which the *model*, the sequential specification of the object, gives every recorded reply.
-//! The input is a list of *entries*, one for each operation that may have taken effect. The result
-//! names entries by their indexes in that list.
-//!
-//! The search goes through the entries' completions in order of time, and extends an order as it
-//! goes. An order *gets past* a completion if it contains that entry and all that complete earlier.
+//! The result names entries by their indexes in the input.
 
 use crate::history::Time;
 use crate::model::Model;

@@ -4,9 +4,8 @@
 //! the reader needs to follow the contradiction, a sentence, and if possible a cycle of orders. It
 //! never changes a verdict. In all functions, `part` has the positions of the key's operations.
 //!
-//! For common violations, such as a stale read, `sentence::describe` has a *known pattern* with
-//! complete evidence, which is preferred. A *block* is a group of operations that nothing can come
-//! between, such as a write and its reads.
+//! For common violations, such as a stale read, `sentence::describe` has a pattern with complete
+//! evidence, which is preferred.
 
 use super::any_model::{key_of, search_part};
 use super::blocks::Conflict;

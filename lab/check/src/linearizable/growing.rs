@@ -6,8 +6,7 @@
 //! the reads {1} and {1, 2} give the order: add 1, read {1}, add 2, read {1, 2}. The reads {1} and
 //! {2} contradict each other.
 //!
-//! The result is a single *block*: a group of operations, each with a position, in which equal
-//! positions may have any order. [`blocks`](super::blocks) has the rest of the algorithm, which
+//! The result is a single block. [`blocks`](super::blocks) has the rest of the algorithm, which
 //! checks the positions against real time.
 
 use foldhash::fast::FixedState;

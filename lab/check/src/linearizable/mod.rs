@@ -10,7 +10,9 @@
 //! parallel. If the model's operations span keys, the whole history is one part.
 //!
 //! The general problem is NP-complete. Most histories allow a *shortcut* of near n log n, because
-//! their replies reveal the order of the writes. The report names the algorithms that decided:
+//! their replies reveal the order of the writes. If a shortcut does not apply, it *declines*, and
+//! the [`search`] decides. The terms of the search are defined there, and those of blocks in
+//! [`blocks`]. The report names the algorithms that decided:
 //!
 //! | algorithm | applies to | module |
 //! |---|---|---|

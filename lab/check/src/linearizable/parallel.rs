@@ -6,13 +6,10 @@
 //! and d it gives away a and c as a new job. This is the plain form of parallel depth-first search
 //! (Rao and Kumar, 1987). Lowe (2017) and Horn and Kroening (FORTE 2015) search on one thread.
 //!
-//! Each *frame* of a stack has a *configuration*: a point that the search has reached, with the
-//! operations ordered so far and the model's state. The threads share the set of visited
-//! configurations and the numbering of the model's states. The budget limits the memory and the
-//! *steps* of all threads together. A step is one attempt to append an operation to an order.
+//! Each *frame* of a stack has a configuration. The threads share the set of visited configurations
+//! and the numbering of the model's states. The budget limits the memory and the steps of all
+//! threads together.
 //!
-//! An order *passes* the completion of an operation once it has that operation and all that
-//! completed earlier. The number of passed completions is the *stage*, which measures progress.
 //! `W` is the number of 64-bit words in which a configuration marks the operations in progress.
 //!
 //! The verdict equals that of a single thread. The thread that first visits a configuration puts it

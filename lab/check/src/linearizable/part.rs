@@ -1,8 +1,6 @@
-//! Chooses the algorithm for one *part* of a history: the operations of one key, or all operations
-//! if they span keys.
+//! Chooses the algorithm for one part of a history.
 //!
-//! Most models have a *shortcut*, which is fast but applies only to some histories. If it declines,
-//! the exponential search decides. [The parent module](super) lists the shortcuts.
+//! [The parent module](super) lists the shortcuts.
 
 use std::fmt;
 

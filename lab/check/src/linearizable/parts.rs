@@ -1,10 +1,9 @@
-//! Checks the keys of a history in parallel. The operations of one key are a *part*.
+//! Checks the keys of a history in parallel.
 //!
 //! There are two rounds, so that one hard key does not hold up a thread while the others are idle.
 //! In the first round each key gets one thread, that thread's share of the memory, and few steps.
 //! In the second, each key that is still undecided is checked again from the start. These keys get
-//! all threads and all memory in turn ([`super::parallel`]). A *step* is one attempt of the search
-//! to append an operation to its order.
+//! all threads and all memory in turn ([`super::parallel`]).
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};

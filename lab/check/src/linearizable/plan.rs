@@ -1,8 +1,8 @@
 //! Prepares a history for the [`search`](super::search), so that its inner loop only reads arrays.
 //!
-//! An *entry* is an operation, named by its index in the search's input. The plan adds three terms:
+//! The plan adds three terms:
 //! - A *stage* is an index into the completions, in order of time. At stage k the search has passed
-//!   k completions, and the entries that are in progress at the next one are *open*.
+//!   k completions, and the entries that are in progress at the next one are open.
 //! - A *slot* is the bit that says whether an open entry has been placed in the order. It is reused
 //!   after the entry's completion, so a million entries of five clients need only about five slots.
 //! - A *class* is a set of entries with the same call and reply. They behave alike in every state,

@@ -2,7 +2,7 @@
 //! against real time or the sessions: the first step of [`revisions`](super::revisions).
 //!
 //! Many replies can contain the same revision, but at most one of those operations created it. That
-//! one comes first. The next step, the *replay*, executes the operations in this order and compares
+//! one comes first. The next step, the replay, executes the operations in this order and compares
 //! their replies.
 
 use hashbrown::HashMap;

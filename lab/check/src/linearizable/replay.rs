@@ -1,13 +1,12 @@
 //! Replays etcd's store in the order of the revisions, and compares every reply: the main step of
 //! [`revisions`](super::revisions).
 //!
-//! A *group* is the answered operations with one revision in their replies. A *gap* is a revision
-//! that no answered operation is known to have created. Before each group, the replay fills the
-//! gaps with *candidates*: operations of unknown outcome, expiries of leases, or members of the
-//! group whose replies do not say whether they changed the store. A wrong candidate may show only
-//! many revisions later, when a reply differs. So each *choice* of a candidate keeps a copy of the
-//! store, and the replay backtracks to the latest choice that has another candidate. The history is
-//! violated only if no choice has one.
+//! A *group* is the answered operations with one revision in their replies. Before each group, the
+//! replay fills the gaps with candidates: operations of unknown outcome, expiries of leases, or
+//! members of the group whose replies do not say whether they changed the store. A wrong candidate
+//! may show only many revisions later, when a reply differs. So each *choice* of a candidate keeps
+//! a copy of the store, and the replay backtracks to the latest choice that has another candidate.
+//! The history is violated only if no choice has one.
 
 use hashbrown::HashSet;
 

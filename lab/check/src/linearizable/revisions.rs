@@ -1,9 +1,9 @@
 //! Linearizability of etcd's store, by the revisions in its replies.
 //!
-//! The store has one *revision*, which every change of its keys increases by one, and every reply
-//! contains. So the replies give the order: a change belongs at the revision that it created, and a
-//! read between that change and the next. It remains to check this order against real time, to
-//! replay the store in it, and to compare every reply. For example, a put is answered with revision
+//! Every reply contains the store's revision. So the replies give the order: a change belongs at
+//! the revision that it created, and a read between that change and the next. It remains to check
+//! this order against real time, to replay the store in it, and to compare every reply. For
+//! example, a put is answered with revision
 //! 5. A read that is invoked afterwards, and answered with revision 4, is a violation.
 //!
 //! A *gap* is a revision that no answered operation created. It belongs to an operation of unknown

@@ -1,11 +1,8 @@
 //! Tests of [`revisions`](super::revisions) on short histories in which a reply leaves something
 //! open. Most have a correct history, and a similar one that must remain a violation.
 //!
-//! The store's *revision* grows by one with each change of its keys, and is 1 in a new store.
-//! The checker replays the operations in the order of the revisions in their replies. A *gap* is
-//! a revision that no reply claims, such as 3 if two puts were answered with 2 and 4. An operation
-//! of unknown outcome, or the expiry of a lease, must *fill* it. A *read of the past* names the
-//! revision that it wants to see. *Old* keys and leases are those from before the history.
+//! A *read of the past* names the revision that it wants to see. *Old* keys and leases are those
+//! from before the history.
 
 use super::revisions::{self, Binds};
 use crate::budget::Budget;

@@ -1,10 +1,11 @@
 //! The search for a linearization, for any model: the algorithm of Wing and Gong (JPDC 1993), as
 //! improved by Lowe ("Testing for linearizability", 2017) and by Horn and Kroening (FORTE 2015).
 //!
-//! The search goes through the completions in order of time, and builds an order of the operations.
-//! An operation is *open* from its invocation to its completion. Any open operation whose reply the
-//! model allows may be *placed* next in the order. A completion can be *passed* once its operation
-//! is placed. The history is linearizable exactly if all completions can be passed. The work is
+//! The search goes through the completions in order of time, and builds an order of its *entries*:
+//! the operations that took effect, or may have. An operation is *open* from its invocation to its
+//! completion. Any open operation whose reply the model allows may be *placed* next in the order. A
+//! completion can be *passed* once its operation is placed. The history is linearizable exactly if
+//! all completions can be passed. Otherwise the search is *stuck* at some entry. The work is
 //! counted in *steps*: attempts to place an operation.
 //!
 //! For example, writes of 1 and 2 overlap, and a later read returns 1. The order "1, 2" passes the
@@ -15,8 +16,8 @@
 //! explored twice (Lowe). One takes some twenty bytes, because states are numbered, and the set has
 //! a bit only for each open operation.
 //!
-//! An operation of *unknown outcome*, such as one that timed out, has no completion. It stays open
-//! for ever, and may be placed, but need not be.
+//! An operation of unknown outcome has no completion. It stays open for ever, and may be placed,
+//! but need not be.
 //!
 //! Four rules prune branches. Each keeps at least one linearization if there is any:
 //! 1. An operation that only reads, and agrees with the state, is placed at once. Placing it
@@ -36,9 +37,9 @@
 //! The time is exponential in the number of operations that are open at once. If that number is
 //! fixed, the time is linear in the length of the history.
 //!
-//! `plan.rs` prepares the history, `states.rs` and `transitions.rs` turn the model into numbers,
-//! and `searcher.rs` has the main loop and the rules. A long search continues in `parallel.rs`, if
-//! the budget has threads for it.
+//! `plan.rs` prepares the history and defines stages, slots and classes, `states.rs` and
+//! `transitions.rs` turn the model into numbers, and `searcher.rs` has the main loop and the rules.
+//! A long search continues in `parallel.rs`, if the budget has threads for it.
 
 use crate::budget::Budget;
 use crate::model::Model;

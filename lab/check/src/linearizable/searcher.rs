@@ -1,19 +1,12 @@
 //! The main loop of the [`search`](super::search) for a linearization, on one thread.
 //!
-//! The search is depth-first over configurations. Each *branch* of a configuration *places* one
-//! more open entry, which means that it appends the entry to the order. The searcher then *settles*
-//! the result: it makes all moves that need no choice. The stack is explicit, so that threads can
-//! split it, and so that a long history cannot overflow the thread's own stack.
+//! The search is depth-first over configurations. Each *branch* of a configuration places one more
+//! open entry. The searcher then *settles* the result: it makes all moves that need no choice. The
+//! stack is explicit, so that threads can split it, and so that a long history cannot overflow the
+//! thread's own stack.
 //!
-//! An *entry* is an operation of the search's input. The search goes through the entries'
-//! completions in order of time, and *passes* a completion once its entry is placed. The *stage* is
-//! the number of passed completions. An entry is *open* if it is in progress at the next
-//! completion, and its *slot* is the bit that says whether it is placed. A *configuration* is a
-//! stage, these bits, and the model's state. Entries with the same call and reply form a *class*.
-//!
-//! An entry of *unknown outcome* has no completion, so it may be placed, but need not be. States
-//! are numbers, and `NO_STATE` stands for none. The *rules* that prune branches are explained where
-//! they apply, with the numbers that they have in `search.rs`.
+//! States are numbers, and `NO_STATE` stands for none. The rules that prune branches are explained
+//! where they apply, with the numbers that they have in `search.rs`.
 
 use std::mem::take;
 

@@ -1,8 +1,7 @@
 //! Pairs the add and the remove of each element of a set: the first step of `sets`.
 //!
-//! `sets` checks the linearizability of a set without a search. An element's *lifetime* runs from
-//! its add to its remove. The later steps need one lifetime for each element, so they *decline* if
-//! an element is added or removed twice, and leave the verdict to the search.
+//! An element's *lifetime* runs from its add to its remove. The later steps need one lifetime for
+//! each element, so they decline if an element is added or removed twice.
 //!
 //! Some sets answer an add or a remove with a `Reply::Flag`, which says whether the operation
 //! changed the set. Other sets only acknowledge the operation.

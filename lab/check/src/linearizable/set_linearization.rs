@@ -1,9 +1,7 @@
 //! Builds the linearization of a set from the moments of its reads: the last step of `sets`.
 //!
-//! The earlier steps have ordered the reads, and given each a *moment* at which it takes effect.
-//! Each element has one add and at most one remove, which together are its *lifetime*. If no read
-//! shows an element, no moment lies strictly between its add's completion and its remove's
-//! invocation.
+//! The earlier steps have ordered the reads, and given each a moment. If no read shows an element,
+//! no moment lies strictly between its add's completion and its remove's invocation.
 //!
 //! The reads divide time into *gaps*: gap k lies just before read k, and the last gap after all
 //! reads. Each add and remove goes into a gap. Within a gap no read can tell the operations apart,

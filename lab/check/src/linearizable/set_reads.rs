@@ -1,5 +1,4 @@
-//! Orders the reads of a set with unique elements: the second step of `sets`. Each element is added
-//! at most once, and removed at most once.
+//! Orders the reads of a set with unique elements: the second step of `sets`.
 //!
 //! Real time orders reads that do not overlap. Two reads that overlap are ordered by an element
 //! that only one of them shows. For example, if 3 is never removed, the read without 3 comes first.

@@ -2,14 +2,14 @@
 //!
 //! The search tries orders of the operations, and remembers each of the millions of points that it
 //! reaches, together with the model's state there. A state can be large, such as the contents of a
-//! queue. So each distinct state is stored once, and the search sees only its number. Operations
-//! are numbers too: indexes into the search's input, whose items are called *entries*. Behind the
-//! traits of this file, the search is therefore compiled once for all models.
+//! queue. So each distinct state is stored once, and the search sees only its number. Entries are
+//! numbers too. Behind the traits of this file, the search is therefore compiled once for all
+//! models.
 //!
-//! Two methods let the search *look ahead*, and abandon an order as soon as the next read has
-//! become impossible. For example, a register holds 1, and the next read returned 2. The state
-//! cannot lead to that reply (`can_lead_to`), except through a *reset*: here, a write of 2
-//! (`resets`). If the order has used up all resets, no continuation of it can explain the read.
+//! Two methods let the search look ahead. For example, a register holds 1, and the next read
+//! returned 2. The state cannot lead to that reply (`can_lead_to`), except through a reset: here, a
+//! write of 2 (`resets`). If the order has used up all resets, no continuation of it can explain
+//! the read.
 //!
 //! The threads of a parallel search must agree on the numbers. A common table under a lock assigns
 //! them, and each thread keeps a copy that it can read without the lock.

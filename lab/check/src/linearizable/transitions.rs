@@ -1,10 +1,9 @@
 //! Caches the *transitions* of a model: the state to which an operation leads from a given state.
-//! States are numbers, and so are operations: an *entry* is an index into the search's input.
 //!
 //! The [`search`](super::search) tries the same operation in the same state very often. Asking the
 //! model takes a dynamic call, builds a state, and hashes it to find its number. The cache reduces
-//! that to one lookup. Operations with the same call and reply form a *class*, and share their
-//! transitions. Each thread has its own cache, so a lookup takes no lock.
+//! that to one lookup. The entries of a class share their transitions. Each thread has its own
+//! cache, so a lookup takes no lock.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;

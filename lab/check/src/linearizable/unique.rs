@@ -2,7 +2,7 @@
 //! twice.
 //!
 //! Each read then names the write that it saw, and no other write can come between the two. So a
-//! value's write and its reads form a *block*. A successful compare-and-set reads one value and
+//! value's write and its reads form a block. A successful compare-and-set reads one value and
 //! writes the next with nothing in between, so it joins both values into a *chain* in one block.
 //! For example, one block is: write 1, the reads of 1, compare-and-set from 1 to 2, the reads of 2.
 //!

@@ -1,20 +1,18 @@
 //! Orders the operations of a register whose replies contain a version, which counts the writes.
 //!
 //! A write belongs at the version that it created, and a read after the write of the version that
-//! it returned. So all operations form one *block*: a group in which the replies give each
-//! operation its position. [`blocks`](super::blocks) checks these positions against real time.
+//! it returned. So all operations form one block. [`blocks`](super::blocks) checks these positions
+//! against real time.
 //!
-//! A write has an *unknown outcome* if it got no reply: it may have taken effect or not. A *gap* is
-//! a version that no answered write created. It must belong to a write of unknown outcome that was
-//! invoked before that version, or a later one, was seen. For example, the answered writes created
-//! versions 1 and 3, and a read returned 7 at version 2: an unknown write of 7 must fill the gap.
-//! Gaps whose value is known are filled first, each with the latest write that fits. That leaves
-//! the early writes, which fit the most gaps, for the rest. Unknown writes that fill no gap are
-//! taken not to have happened.
+//! A *gap* is a version that no answered write created. It must belong to a write of unknown
+//! outcome that was invoked before that version, or a later one, was seen. For example, the
+//! answered writes created versions 1 and 3, and a read returned 7 at version 2: an unknown write
+//! of 7 must fill the gap. Gaps whose value is known are filled first, each with the latest write
+//! that fits. That leaves the early writes, which fit the most gaps, for the rest. Unknown writes
+//! that fill no gap are taken not to have happened.
 //!
 //! This greedy choice is our own. It takes O(n log n), plus a scan of the unknown writes for each
-//! gap. If it fails and some of those writes are compare-and-sets, this algorithm *declines*: the
-//! slower general search, which tries the orders of the operations, then decides.
+//! gap. If it fails and some of those writes are compare-and-sets, this algorithm declines.
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,11 @@
 //! An unordered queue: each element comes out once, in any order (RabbitMQ, for one, requeues
 //! unacknowledged elements).
 //!
-//! A dequeue of unknown outcome (one without a reply) may have taken any element. A state for each
-//! choice would multiply the work of the search for an order of the operations. So the model keeps
-//! all elements, and only counts such dequeues. The count is needed when a later dequeue returns
-//! nil, which means that the queue is empty. For example, `enqueue 1` and then `dequeue nil` are
-//! possible only if a dequeue of unknown outcome took the 1.
+//! A dequeue of unknown outcome may have taken any element. A state for each choice would multiply
+//! the work of the search for an order of the operations. So the model keeps all elements, and only
+//! counts such dequeues. The count is needed when a later dequeue returns nil, which means that the
+//! queue is empty. For example, `enqueue 1` and then `dequeue nil` are possible only if a dequeue
+//! of unknown outcome took the 1.
 
 use super::Model;
 use super::stack::sorted;
@@ -25,8 +25,6 @@ impl Model for Bag {
         (Box::default(), 0)
     }
 
-    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
-    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
         let (inside, unknown_dequeues) = state;
         match (call, reply) {
@@ -53,13 +51,10 @@ impl Model for Bag {
         }
     }
 
-    /// The bytes on the heap, which count towards the memory limit of the search.
     fn held((inside, _): &Self::State) -> usize {
         size_of_val(&**inside)
     }
 
-    /// The search for an order of the operations places these calls as soon as their reply fits,
-    /// and tries no other position.
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
         matches!(call, Call::Read)
     }

@@ -1,4 +1,4 @@
-//! The sequential specification of a bank: transfers between accounts, and reads of all balances.
+//! The model of a bank: transfers between accounts, and reads of all balances.
 //!
 //! Jepsen's bank workload does not record the initial balances. So the model accepts whatever the
 //! first read shows, and checks all later reads against that and the transfers since. A transfer
@@ -93,7 +93,6 @@ impl Model for Bank {
         }
     }
 
-    /// The bytes on the heap, which count towards the memory limit of the search.
     fn held(state: &Balances) -> usize {
         match state {
             Balances::Changed(balances) | Balances::Known(balances) => size_of_val(&**balances),

@@ -1,8 +1,8 @@
-//! The sequential specification of a counter, with increments and reads.
+//! The model of a counter, with increments and reads.
 //!
-//! A reply that has a number must be the count after the operation. Any other reply is accepted,
-//! because an increment is often only acknowledged. An increment that overflows an `i64` is
-//! impossible.
+//! A reply that has a number must be the count after the operation. An increment is often only
+//! acknowledged, so the search accepts any other reply, and leaves it to the specification. An
+//! increment that overflows an `i64` is impossible.
 
 use super::Model;
 use crate::history::{Call, Reply};
@@ -22,8 +22,6 @@ impl Model for Counter {
         self.initial
     }
 
-    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
-    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &i64, call: &Call, reply: Option<&Reply>) -> Option<i64> {
         let after = match call {
             Call::Read => *state,
@@ -36,8 +34,6 @@ impl Model for Counter {
         }
     }
 
-    /// The search for an order of the operations places these calls as soon as their reply fits,
-    /// and tries no other position.
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
         matches!(call, Call::Read)
     }

@@ -50,8 +50,6 @@ impl Model for KeyValue<'_> {
         self.text(self.history.initial).into()
     }
 
-    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
-    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Box<str>, call: &Call, reply: Option<&Reply>) -> Option<Box<str>> {
         match (call, reply) {
             (Call::Read, Some(Reply::Value(read))) if !self.equals(*read, state) => None,
@@ -81,9 +79,7 @@ impl Model for KeyValue<'_> {
         }
     }
 
-    /// Whether `call` is a *reset* for the read that got `reply`: it replaces the text with a
-    /// prefix of the text that was read. For example, a put of "b" is a reset for a read of "bc".
-    /// The search keeps a state that `can_lead_to` rejects as long as a reset can still follow.
+    /// Whether `call` is a reset: it replaces the text with a prefix of the text that was read.
     fn resets_to(&self, call: &Call, _: &Call, reply: &Reply) -> bool {
         match (call, reply) {
             (Call::Write(value) | Call::Cas { new: value, .. }, Reply::Value(read)) => {
@@ -96,14 +92,12 @@ impl Model for KeyValue<'_> {
         }
     }
 
-    /// The bytes on the heap, which count towards the memory limit of the search.
     fn held(state: &Self::State) -> usize {
         state.len()
     }
 
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
-        // The search places these calls as soon as their reply fits, and tries no other position. A
-        // compare-and-set that is answered "false" would qualify too. Leaving it out costs the
+        // A compare-and-set that is answered "false" would qualify too. Leaving it out costs the
         // search time, but changes no verdict.
         matches!(call, Call::Read)
     }

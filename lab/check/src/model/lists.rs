@@ -1,8 +1,8 @@
 //! Transactions over many keys: registers and lists that elements are appended to, as in the
 //! workloads rw-register and list-append of Elle, Jepsen's checker of transactions.
 //!
-//! An *access* is a read, a write or an append of one key. All accesses of one transaction take
-//! effect at once and in order, so linearizable here means strictly serializable.
+//! All accesses of one transaction take effect at once and in order, so linearizable here means
+//! strictly serializable.
 
 use super::Model;
 use crate::history::{Access, AccessKind, Call, Key, Reply, Value};
@@ -82,8 +82,6 @@ impl Model for Transactions {
         Vec::new()
     }
 
-    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
-    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
         // The reply repeats the accesses of the call, with the results of the reads. Without a
         // reply, the call still says what the transaction wrote.
@@ -101,7 +99,6 @@ impl Model for Transactions {
         Some(after)
     }
 
-    /// The bytes on the heap, which count towards the memory limit of the search.
     fn held(state: &Self::State) -> usize {
         let mut bytes = state.capacity() * size_of::<(Key, Content)>();
         for (_, content) in state {
@@ -112,8 +109,6 @@ impl Model for Transactions {
         bytes
     }
 
-    /// The search for an order of the operations places these calls as soon as their reply fits,
-    /// and tries no other position.
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
         let Call::Txn(accesses) = call else { return false };
         accesses

@@ -1,10 +1,11 @@
 //! Models: the sequential specifications against which histories are checked.
 //!
 //! A model says how an object behaves when operations run one at a time. It has an initial state,
-//! and a *step* that leads from a state, by a call and its reply, to the next state. If the object
-//! could not have given that reply, there is no next state. As in the checker Porcupine, that is
-//! all a model must define. The *search* looks for an order of the operations in which every step
-//! is possible, and the other methods of [`Model`] help it to save time and memory.
+//! and a *transition*, [`Model::step`], that leads from a state, by a call and its reply, to the
+//! next state. If the object could not have given that reply, there is no next state. As in the
+//! checker Porcupine, that is all a model must define. The search looks for an order of the
+//! operations in which every transition is possible, and the other methods of [`Model`] help it to
+//! save time and memory.
 //!
 //! An order that the search or a shortcut finds for a built-in model is replayed through
 //! `specification.rs`, which computes every reply, before the verdict is that a level holds.

@@ -31,8 +31,6 @@ impl Model for Mutex {
         Lock::Free(i64::MIN)
     }
 
-    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
-    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Lock, call: &Call, reply: Option<&Reply>) -> Option<Lock> {
         let is_refused = matches!(reply, Some(Reply::Flag(false)));
         match (*state, call) {
@@ -54,8 +52,7 @@ impl Model for Mutex {
         }
     }
 
-    /// A refused acquisition only observes that the mutex is held. The search places it, like a
-    /// read, as soon as its reply fits, and tries no other position.
+    /// A refused acquisition only observes that the mutex is held.
     fn reads_only(&self, call: &Call, reply: Option<&Reply>) -> bool {
         matches!((call, reply), (Call::Acquire, Some(Reply::Flag(false))) | (Call::Read, _))
     }

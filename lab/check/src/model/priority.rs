@@ -69,8 +69,6 @@ impl Model for PriorityQueue {
         Box::default()
     }
 
-    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
-    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
         match call {
             Call::Enqueue(value) => {
@@ -82,13 +80,10 @@ impl Model for PriorityQueue {
         }
     }
 
-    /// The bytes on the heap, which count towards the memory limit of the search.
     fn held(state: &Self::State) -> usize {
         size_of_val(&**state)
     }
 
-    /// The search for an order of the operations places these calls as soon as their reply fits,
-    /// and tries no other position.
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
         matches!(call, Call::Read)
     }

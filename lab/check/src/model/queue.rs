@@ -1,8 +1,8 @@
-//! The sequential specification of a first-in-first-out queue.
+//! The model of a first-in-first-out queue.
 //!
 //! A dequeue returns the *head*, which is the oldest element, or nil if the queue is empty. A
-//! dequeue that returns a list is a *drain*, which takes all elements at once. A read returns the
-//! head or all elements, and takes nothing.
+//! dequeue that returns a list is a drain. A read returns the head or all elements, and takes
+//! nothing.
 
 use super::Model;
 use crate::history::{Call, Reply, Value};
@@ -20,8 +20,6 @@ impl Model for Queue {
         Box::default()
     }
 
-    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
-    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
         let (head, rest) = match state.split_first() {
             Some((head, rest)) => (*head, rest),
@@ -43,13 +41,10 @@ impl Model for Queue {
         }
     }
 
-    /// The bytes on the heap, which count towards the memory limit of the search.
     fn held(state: &Self::State) -> usize {
         size_of_val(&**state)
     }
 
-    /// The search for an order of the operations places these calls as soon as their reply fits,
-    /// and tries no other position.
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
         matches!(call, Call::Read)
     }

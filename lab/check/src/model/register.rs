@@ -1,9 +1,7 @@
-//! The sequential specification of a register: read, write, compare-and-set, and delete, which
-//! writes nil. The *search* uses it to look for an order of the operations that explains all
-//! replies.
+//! The model of a register: read, write, compare-and-set, and delete, which writes nil.
 //!
 //! A compare-and-set that is answered with `Flag(false)` is an observation: the register held
-//! another value than the expected one. An operation that *failed* is different: it did not happen,
+//! another value than the expected one. An operation that failed is different: it did not happen,
 //! and never reaches the model. A read without a value in its reply agrees with every state.
 
 use super::Model;
@@ -24,8 +22,6 @@ impl Model for Register {
         self.initial
     }
 
-    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
-    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Value, call: &Call, reply: Option<&Reply>) -> Option<Value> {
         match (call, reply) {
             (Call::Read, Some(Reply::Value(read))) if read != state => None,
@@ -43,10 +39,8 @@ impl Model for Register {
         }
     }
 
-    /// Lets the search look ahead to a later read that got `reply`. Every change replaces the whole
-    /// value. So either the register has the value that was read already, or a *reset* must follow:
-    /// a call that writes that value. If this returns false and no reset is left, the search
-    /// abandons the state.
+    /// Every change replaces the whole value. So either the register has the value that was read
+    /// already, or a reset must follow: a call that writes that value.
     fn can_lead_to(&self, state: &Value, _: &Call, reply: &Reply) -> bool {
         match reply {
             Reply::Value(read) => read == state,
@@ -67,8 +61,6 @@ impl Model for Register {
         }
     }
 
-    /// These calls never change the value. So the search places them as soon as their reply fits,
-    /// and tries no other position.
     fn reads_only(&self, call: &Call, reply: Option<&Reply>) -> bool {
         matches!((call, reply), (Call::Read, _) | (Call::Cas { .. }, Some(Reply::Flag(false))))
     }

@@ -1,4 +1,4 @@
-//! The sequential specification of a set: add, remove, and a read of all members in any order.
+//! The model of a set: add, remove, and a read of all members in any order.
 //!
 //! To add a member again, or to remove an absent element, is allowed and changes nothing. Some sets
 //! reply with a flag that says whether the operation changed the set; that flag is then checked.
@@ -19,8 +19,6 @@ impl Model for Set {
         Box::default()
     }
 
-    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
-    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
         match (call, reply) {
             (Call::Read, Some(Reply::Values(read))) => {
@@ -56,13 +54,10 @@ impl Model for Set {
         }
     }
 
-    /// The bytes on the heap, which count towards the memory limit of the search.
     fn held(state: &Self::State) -> usize {
         size_of_val(&**state)
     }
 
-    /// The search for an order of the operations places these calls as soon as their reply fits,
-    /// and tries no other position.
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
         matches!(call, Call::Read)
     }

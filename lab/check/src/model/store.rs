@@ -2,14 +2,8 @@
 //!
 //! "A store's revision is a 64-bit counter, incremented on each modification of the key space", and
 //! every reply carries it. A key remembers the revision that created it, the revision that last
-//! wrote it, and its *version*, which counts its writes. For example, two puts of x into a new
-//! store leave it at revision 3, with x created at 2, modified at 3, and at version 2.
-//!
-//! A *lease* is a timer to which keys can be attached: they are deleted when it expires or is
-//! revoked. A *compaction* discards the revisions below a given one.
-//!
-//! A *pair* is a key with its value and revisions, as a read returns it. A *refusal* is a reply
-//! with one of etcd's errors: a revision is compacted or in the future, or a lease is missing.
+//! wrote it, and its version. For example, two puts of x into a new store leave it at revision 3,
+//! with x created at 2, modified at 3, and at version 2.
 //!
 //! The model compares all that the history shows, and assumes nothing beyond that:
 //!
@@ -50,8 +44,6 @@ impl Model for StoreModel<'_> {
         Store::for_history(self.names, self.origin)
     }
 
-    /// The store after the request; `None` if etcd would not have given this reply. A `reply` of
-    /// `None` means that the outcome is unknown.
     fn step(&self, state: &Store, call: &Call, reply: Option<&Reply>) -> Option<Store> {
         let Call::Etcd(request) = call else { return None };
         let reply = match reply {
@@ -64,12 +56,10 @@ impl Model for StoreModel<'_> {
         Some(after)
     }
 
-    /// The bytes on the heap, which count towards the memory limit of the search.
     fn held(state: &Store) -> usize {
         state.heap_bytes()
     }
 
-    /// The search places these requests as soon as their reply fits, and tries no other position.
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
         matches!(call, Call::Etcd(request) if changes(request) == Changes::Never)
     }

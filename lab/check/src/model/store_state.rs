@@ -1,5 +1,5 @@
 //! The specification of etcd's store: its state, and its answer to each request. The terms are
-//! defined in [`store`](super::store).
+//! defined in [`etcd`](crate::etcd).
 //!
 //! Each request is executed and checked in one step: the store does what etcd would do, and returns
 //! a [`Mismatch`] if the recorded reply is not the one that etcd would give.
@@ -36,7 +36,7 @@ pub enum Origin {
 pub struct Store {
     /// The revision of the last change of any key, or 1 in a new store.
     pub revision: i64,
-    /// What each key holds, by its *rank*: its position among the sorted key names in [`Names`].
+    /// What each key holds, by its rank in [`Names`].
     slots: Vec<Slot>,
     /// `None` for a history that never looks back, which then needs no memory for the past.
     log: Option<Log>,

@@ -35,8 +35,6 @@ impl Model for Versioned<'_> {
         (0, Value::NIL)
     }
 
-    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
-    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
         let (version, value) = *state;
         match (call, reply) {
@@ -63,9 +61,8 @@ impl Model for Versioned<'_> {
     }
 
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
-        // The search for an order of the operations places these calls as soon as their reply fits,
-        // and tries no other position. A compare-and-set that is answered "false" would qualify
-        // too. Leaving it out costs the search time, but changes no verdict.
+        // A compare-and-set that is answered "false" would qualify too. Leaving it out costs the
+        // search time, but changes no verdict.
         matches!(call, Call::Read)
     }
 }

@@ -1,8 +1,8 @@
 //! Converts a history of etcd's store to one register for each key, to check the levels below
 //! linearizability.
 //!
-//! The causal checkers and the session guarantees need the write that each read saw. In etcd the
-//! reply says so, because every change has a revision. So the revision becomes the value:
+//! Every change has a revision, and a read shows which one it saw. So the revision becomes the
+//! value:
 //!
 //! | request to etcd | operation on the register |
 //! |---|---|
@@ -11,9 +11,8 @@
 //! | a deletion, answered at revision 9 | writes the tombstone "deleted at 9" |
 //! | a read at revision 10 that finds no key | reads the last tombstone up to 10, or else nil |
 //!
-//! A *revision* is the number of a change of the whole store, and a *pair* is a key with its value
-//! and revisions. A *tombstone* is a value that stands for a deletion. Each deletion has its own,
-//! because the checkers could not tell several writes of nil apart.
+//! A *tombstone* is a value that stands for a deletion. Each deletion has its own, because the
+//! checkers could not tell several writes of nil apart.
 //!
 //! A transaction is split into its operations on single keys, and a range into reads of the keys
 //! that it returned. A violation by the registers is one by the store. But atomicity is not

@@ -1,10 +1,9 @@
 //! Converts histories whose replies number the writes to one plain register for each key. This
 //! serves to check the consistency levels that are weaker than linearizability.
 //!
-//! The checkers of causal consistency need the write that each read saw. So do those of the
-//! *session guarantees*: the levels about what a single client sees, such as read-your-writes. They
-//! find that write by the value, which fails if two writes have the same value. The number of a
-//! write is unique, so the conversion uses it as the value. For example, two puts of "a" at
+//! The checkers of the causal levels and the session guarantees need the write that each read saw.
+//! They find that write by the value, which fails if two writes have the same value. The number of
+//! a write is unique, so the conversion uses it as the value. For example, two puts of "a" at
 //! revisions 5 and 7 become writes of 5 and 7.
 //!
 //! The module `etcd` converts the revisions of etcd's store, and `versioned` the versions of a

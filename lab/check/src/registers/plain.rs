@@ -1,8 +1,4 @@
 //! The result of converting a history to plain registers, with the way back to the original.
-//!
-//! The checkers of the weaker consistency levels, such as causal consistency, know only reads and
-//! writes of unique values. So a history of etcd's store or of versioned registers is converted
-//! first, with the revision or version of each write as its value.
 
 use crate::history::{History, ModelKind};
 use crate::verdict::{Edge, Exhausted, Limit, Verdict, Why};

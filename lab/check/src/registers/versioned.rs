@@ -1,10 +1,8 @@
 //! Converts versioned registers to plain ones, to check the levels below linearizability.
 //!
-//! The checkers of those levels find the write that a read saw by its value, so they need unique
-//! values. A versioned register counts its writes, and each reply has the version. Values may
-//! repeat, but versions do not, so the version becomes the value: a write of "a" that is answered
-//! with version 3 writes 3, and a read of `[3 "a"]` reads 3. Version 0 becomes nil, the initial
-//! value.
+//! A versioned register counts its writes, and each reply has the version. Values may repeat, but
+//! versions do not, so the version becomes the value: a write of "a" that is answered with version
+//! 3 writes 3, and a read of `[3 "a"]` reads 3. Version 0 becomes nil, the initial value.
 //!
 //! A write of unknown outcome has no reply, and so no version. It gets one if a read returns its
 //! value with a version that no answered write has. If several such writes have that value, any of

@@ -1,10 +1,8 @@
 //! The state of the `search` for a sequential order. It executes the operations of a history one by
 //! one against a single memory, and can undo them when the search backtracks.
 //!
-//! A *session* is the operations of one process, in order. Each read names the write whose value it
-//! returned, its *source*. A compare-and-set is both a read and a write. *Saturation* is an earlier
-//! step, which derives the orders between operations that follow from the reads. The next operation
-//! of a session can be executed if:
+//! A compare-and-set is both a read and a write. The next operation of a session can be executed
+//! if:
 //! - all operations that saturation has put before it are executed;
 //! - if it reads, its key holds its source;
 //! - if it writes, no other read of the key's current value is still to come. Values are unique, so
@@ -12,8 +10,8 @@
 //!
 //! An execution that reaches the end of all sessions is therefore a sequential order.
 //!
-//! Only the order of writes that are read needs a search. Any other operation is *forced*: it is
-//! executed as soon as it can be, because waiting would gain nothing.
+//! Only the order of writes that are read needs a search. Any other operation is executed as soon
+//! as it can be, because waiting would gain nothing.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;

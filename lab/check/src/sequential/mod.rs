@@ -6,8 +6,7 @@
 //! this allows a stale read, as long as one order explains all reads. [`check`] has an example.
 //!
 //! If no value is written twice, each read names the write that it saw; `ReadsFrom` holds that
-//! relation. A *bad pattern* is a small set of operations that rules out a level of consistency,
-//! such as a read of a value that the reader knew to be overwritten.
+//! relation. [`causal`](crate::causal) defines bad patterns and saturation.
 //!
 //! Checking one history is NP-complete even if each read names its write (Gibbons and Korach,
 //! 1997). So cheap steps come first, and mostly decide, as in "Gradual consistency checking"
@@ -15,9 +14,9 @@
 //!
 //! 1. Guess that the writes of each key took effect in order of invocation, and verify the guess
 //!    (`witness`). This is the only use of real time.
-//! 2. Look for the *bad patterns* of weak causality and of causal convergence. Sequential
-//!    consistency implies both levels, so such a pattern refutes it.
-//! 3. *Saturate*: derive all orders between operations that follow from the reads. If those orders
+//! 2. Look for the bad patterns of weak causality and of causal convergence. Sequential consistency
+//!    implies both levels, so such a pattern refutes it.
+//! 3. Saturate: derive all orders between operations that follow from the reads. If those orders
 //!    form a cycle, the history is not sequentially consistent.
 //! 4. Guess that the writes follow a topological order of that graph, and verify the guess.
 //! 5. Search for an order with backtracking, within the budget (`search`). Only this step can take

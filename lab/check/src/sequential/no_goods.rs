@@ -1,12 +1,8 @@
 //! What the `search` for a sequential order has learned from its deadlocks.
 //!
-//! The search executes the operations one by one. In a *deadlock* none can go next, because each
-//! process waits for another operation.
-//!
-//! A *choice* puts one write of a key before another. A *no-good* is a set of choices that cannot
-//! all hold in one sequential order. For example, with the no-good {a before b, c before d}, once a
-//! has gone before b, the write c must wait for d. Without no-goods the search would run into the
-//! same deadlock again after each unrelated choice.
+//! With the no-good {a before b, c before d}, once a has gone before b, the write c must wait for
+//! d. Without no-goods the search would run into the same deadlock again after each unrelated
+//! choice.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;

@@ -1,14 +1,13 @@
 //! Searches for a sequential order by executing the sessions, and learns from each deadlock.
 //!
 //! The search executes all sessions against one memory (`execution`). A read must wait for its
-//! value, and a write must wait until the key's value has no readers left. Most steps restrict
+//! value, and a write must wait until the key's value has no readers left. Most operations restrict
 //! nobody: they are *forced*, and executed at once. Only a write whose value will be read is a
 //! *choice*, because it blocks its key until then. Executing it puts it before all writes of that
 //! key that are not executed yet.
 //!
-//! Before the search, *saturation* has derived the orders between operations that follow from the
-//! reads. Choices follow a topological order of that graph, so a history that agrees with that
-//! order needs no backtracking.
+//! Choices follow a topological order of the graph that saturation has derived, so a history that
+//! agrees with that order needs no backtracking.
 //!
 //! In a deadlock, some sessions wait for one another in a cycle (`waits`). Each wait is
 //! unavoidable, or caused by a choice "write v went before write w". For example, p writes x = 1

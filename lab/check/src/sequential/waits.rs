@@ -1,14 +1,13 @@
 //! Explains a deadlock of the `search` for a sequential order by the choices that caused it.
 //!
-//! The search executes the operations of all *sessions*, one for each process, against one memory.
 //! In a deadlock, the next operation of each unfinished session *waits* for an operation of some
 //! session, possibly its own. So the graph with the sessions as nodes and the waits as edges has a
 //! cycle. Some waits hold in every order, as when a read waits for its write. Others hold only
-//! because of *choices*: one write of a key was executed before another.
+//! because of choices.
 //!
-//! The choices along a cycle cannot all be right. They form a *no-good*, a combination that the
-//! search avoids from then on. A no-good with fewer choices rules out more executions. So a
-//! shortest-path search from each session looks for the cycle with the fewest choices.
+//! The choices along a cycle form a no-good. A no-good with fewer choices rules out more
+//! executions. So a shortest-path search from each session looks for the cycle with the fewest
+//! choices.
 //!
 //! Rarely, a no-good makes a write wait for any one of several writes. With {a before b, a before
 //! c}, the write a can go after either b or c. A cycle through b proves nothing, because c could

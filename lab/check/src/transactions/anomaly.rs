@@ -1,12 +1,10 @@
 //! The named anomalies of transactions, and how to classify a cycle of dependencies.
 //!
-//! The names are those of Adya, Liskov and O'Neil (2000) if they have one, otherwise Elle's.
-//! Codes such as G0 and G1a are Adya's, and Elle is Jepsen's checker for transactions.
+//! The names are those of Adya, Liskov and O'Neil (2000) if they have one, otherwise Elle's. Codes
+//! such as G0 and G1a are Adya's.
 //!
-//! A *dependency* orders two transactions. The second read the first's write (`Why::ReadsFrom`), or
-//! overwrote it (`Why::WriteOrder`). In an *anti-dependency* (`Why::Overwrites`) the first read a
-//! key without seeing the second's write of it. Some anomalies are cycles of these; the others are
-//! a single read that no order can explain.
+//! Some anomalies are cycles of dependencies and anti-dependencies; the others are a single read
+//! that no order can explain.
 
 use crate::history::Key;
 use crate::verdict::Why;

@@ -1,8 +1,7 @@
 //! The rule of read atomic: a transaction that sees one write of another sees all of them. This is
 //! a step of `weak`, which looks for a cycle among the edges that are inferred here.
 //!
-//! A *register* is a key that holds the last value written, and a *list* a key to which values are
-//! appended. To see a list is to see the writers of all its elements.
+//! To see a list is to see the writers of all its elements.
 //!
 //! Suppose that R saw some write of W, and also read a key that W wrote.
 //! - If the key is a list, R's read must contain W's append.
@@ -13,9 +12,6 @@
 //! usually found by a scan of the reader's reads. But a final read of n keys may see n writers, and
 //! n scans would take quadratic time. For such a reader, each key of the writer is looked up in the
 //! reader's sorted reads instead.
-//!
-//! The input is the `Facts` of a history, which number the transactions and say whose write each
-//! read saw. The writer `INITIAL` stands for a key's initial value.
 
 use std::ops::Range;
 

@@ -1,14 +1,13 @@
-//! The isolation levels of a bank: transfers between accounts, and reads of all balances (Jepsen's
-//! bank workload).
+//! The isolation levels of a bank (Jepsen's bank workload).
 //!
 //! A transfer contains its amount, but not the balances that it read. So no read identifies a
 //! write, and there is no graph of dependencies. This much can still be decided:
 //! - Every snapshot has the same total. Two reads with different totals violate snapshot isolation,
 //!   repeatable read and all stronger levels.
-//! - Strict serializability is linearizability, which the *general search* of `crate::linearizable`
-//!   decides by trying orders of the operations. Timed-out transfers make that search slow, so two
-//!   *algorithms for timeouts* help it. `reach` looks for a balance that no choice of transfers can
-//!   produce, and `ledger` builds an order from the differences between consecutive reads.
+//! - Strict serializability is linearizability, which the general search of `crate::linearizable`
+//!   decides. Timed-out transfers make that search slow, so two *algorithms for timeouts* help it.
+//!   `reach` looks for a balance that no choice of transfers can produce, and `ledger` builds an
+//!   order from the differences between consecutive reads.
 //! - Serializability needs an order too, but ignores real time. So it is judged as linearizability
 //!   with all operations concurrent.
 //!

@@ -1,18 +1,14 @@
 //! The rule of causal consistency: a read returns the newest write in its causal past. This is a
 //! step of `weak`, which looks for a cycle among the edges that are inferred here.
 //!
-//! A *session* is the sequence of transactions of one process. A transaction *knows* the earlier
-//! ones of its session, those that it read from, and all that they know. If R knows a write of x by
-//! W, but read x from V, then W must precede V. If R read the initial value, the level is violated.
+//! A transaction *knows* the earlier ones of its session, those that it read from, and all that
+//! they know. If R knows a write of x by W, but read x from V, then W must precede V. If R read the
+//! initial value, the level is violated.
 //!
 //! Knowledge is kept in vector clocks, as in AWDIT (Møldrup and Pavlogiannis 2025). The clock
 //! `[2, 0, 1]` knows two transactions of the first session and one of the third. Of the known
 //! writes of x in one session only the newest needs an edge, because the older ones precede it
 //! anyway.
-//!
-//! A key is a *register*, which holds the last value written, or a *list* of appended elements. The
-//! `Facts` number the transactions, and give for each read the writer `from` of its value. That is
-//! `INITIAL` for the initial value, and for a list the writer of its last element.
 //!
 //! For n reads and edges and k sessions, this takes about n × k steps. A clock is kept only until
 //! all direct successors of its node have been processed.

@@ -5,8 +5,7 @@
 //! key several times, so each sentence first finds the access that is wrong. If it finds none, a
 //! general sentence is used: a specific one about the wrong access would mislead.
 //!
-//! A key is a *register*, which holds the last value written, or a *list* of appended elements. A
-//! `KeyRead` has the `values` that a read returned, which for a register is just one. It also has
+//! A `KeyRead` has the `values` that a read returned, which for a register is just one. It also has
 //! the `own_writes` that the reader had made to the key before that read.
 
 use hashbrown::HashSet;

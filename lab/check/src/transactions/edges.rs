@@ -1,7 +1,6 @@
 //! The graph that `weak` builds for read committed, read atomic and causal consistency.
 //!
-//! A node is the number of a transaction, or of a helper that stands for a prefix of a list. An
-//! edge says that one node must come before another, so a cycle violates the level.
+//! An edge says that one node must come before another, so a cycle violates the level.
 //!
 //! Most edges are *direct*: the history states them, as when a writer precedes its reader. An
 //! *inferred* edge orders two writers because of what a third transaction read. For example, R saw

@@ -1,8 +1,7 @@
-//! Counts steps and memory against one budget, for the search that orders a history of transfers
-//! between bank accounts. That search spans the modules `ledger`, `gap` and `timeouts`, which share
-//! this counter.
+//! Counts steps and memory against one budget, for the search that orders a bank. That search spans
+//! the modules `ledger`, `gap` and `timeouts`, which share this counter.
 //!
-//! A *step* is a small unit of work, such as looking at one transfer. The counter stops nothing by
+//! A step is a small unit of work, such as looking at one transfer. The counter stops nothing by
 //! itself: the search reports its work with `spend`, and gives up when it sees `is_exhausted`.
 
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};

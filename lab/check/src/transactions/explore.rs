@@ -1,10 +1,9 @@
 //! Judges one isolation level, also if some reads can have seen more than one write.
 //!
-//! If two transactions wrote x=1, a read of x=1 may have seen either: it is *ambiguous*. The
-//! *facts*, which say whose write each read saw, assume one writer, and a contradiction may be the
-//! fault of that assumption. So if a reader in the contradiction has an ambiguous read, the level
-//! is judged again with each possible writer. It holds if it holds with any of them, and is
-//! violated only if it is violated with all.
+//! If two transactions wrote x=1, a read of x=1 may have seen either. The facts assume one writer,
+//! and a contradiction may be the fault of that assumption. So if a reader in the contradiction has
+//! an ambiguous read, the level is judged again with each possible writer. It holds if it holds
+//! with any of them, and is violated only if it is violated with all.
 //!
 //! This is plain backtracking. It is exponential in the number of ambiguous reads, so the number of
 //! attempts is limited. A history whose written values are unique needs only one.

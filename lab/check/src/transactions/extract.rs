@@ -1,12 +1,10 @@
-//! Derives the [`Facts`] of a history, by matching each read with the write of its value. The facts
-//! say which transactions took effect, and whose write each read saw. A key is a *register*, which
-//! holds the last value written, or a *list* of appended elements.
+//! Derives the [`Facts`] of a history, by matching each read with the write of its value.
 //!
 //! - A successful transaction took effect, and a failed one did not. One of unknown outcome counts
 //!   exactly if one of its writes was read. Nothing proves that the others took effect, and every
 //!   level is easier to satisfy without them.
 //! - A read saw the write of its value. If several transactions wrote that value, or one wrote the
-//!   initial value, the read is *ambiguous*. The caller can choose its writer.
+//!   initial value, the read is ambiguous. The caller can choose its writer.
 //! - A list shows the order of its appends, as in Elle: a read of `[1 2]` proves that 1 was
 //!   appended before 2. So all reads of a list must be prefixes of the longest one.
 //!

@@ -2,12 +2,10 @@
 //! whose write each read saw, and the order of appends. `extract` derives these facts, and the
 //! checks of all levels work on them.
 //!
-//! A transaction has two numbers. Its *position* is its index in the history. Its *transaction
-//! number* counts only the transactions that took effect, in the same order, so that it can index
-//! the nodes of a graph. Numbers here are transaction numbers, unless they are called positions.
-//!
-//! A key is a *register*, which holds the last value written, or a *list*, to which values are
-//! appended.
+//! A transaction has two numbers. Besides its position, its *transaction number* counts only the
+//! transactions that took effect, in the same order, so that it can index the nodes of a graph.
+//! Numbers here are transaction numbers, unless they are called positions. The writer `from` of a
+//! read is `INITIAL` for the initial value, and for a list the writer of its last element.
 
 use hashbrown::HashMap;
 

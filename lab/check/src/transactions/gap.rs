@@ -1,7 +1,4 @@
 //! Extends a partial linearization of a bank by one read. This is a step of the search in `ledger`.
-//! A *bank* is a history of transfers between accounts and of reads of all balances. The partial
-//! linearization is called a *prefix*. A successful operation is *open* if it is not in the prefix
-//! yet, but is a candidate for being placed next.
 //!
 //! The *gap* is the set of transfers between the previous read and the new one. Their sum must be
 //! the difference between the two reads. An account's *residual* is the part of its difference that
@@ -364,8 +361,7 @@ impl<'a, 'b> Extender<'a, 'b> {
     }
 
     /// The prefix, followed by the `chosen` transfers, one timed-out transfer for each entry of
-    /// `classes`, and the read. A *class* is a set of timed-out transfers with the same accounts
-    /// and amount.
+    /// `classes`, and the read.
     fn extended(
         &mut self,
         prefix: &Prefix,

@@ -1,6 +1,4 @@
-//! Finds a linearization of a bank whose transfers time out. A *bank* is a history of transfers
-//! between accounts and of reads of all balances. A *linearization* is an order of them that
-//! respects real time and explains every read.
+//! Finds a linearization of a bank whose transfers time out.
 //!
 //! A transfer that timed out may take effect at any later time, so the general search, which orders
 //! all operations, grows exponentially with their number. This search, which is our own, orders

@@ -6,9 +6,16 @@
 //! x=nil and writes y, while T2 reads y=nil and writes x. Each missed the other's write, so each
 //! must come first, and the history is not serializable.
 //!
-//! A key is a *register* or a *list*. A read of a list shows the order of its appends, so only
-//! unread appends have an unknown order. For registers, the order of writes may need a search.
-//! Transactions name the keys that they access; there are no predicates.
+//! A read of a list shows the order of its appends, so only unread appends have an unknown order.
+//! For registers, the order of writes may need a search. Transactions name the keys that they
+//! access; there are no predicates.
+//!
+//! A *dependency* orders two transactions: the second read the first's write (`Why::ReadsFrom`), or
+//! overwrote it (`Why::WriteOrder`). In an *anti-dependency* (`Why::Overwrites`), the first read a
+//! key and missed the second's write of it. The *version order* is the order of the writes of a
+//! key. A *helper* is a node that only stands for a bundle of edges. A read is *ambiguous* if it
+//! may have seen several writes. A *bank* is a history of transfers between accounts, and of reads
+//! of all balances.
 //!
 //! [`Judge`] takes these steps:
 //! 1. `extract` (with `written`) derives the `facts`: which write each read saw.

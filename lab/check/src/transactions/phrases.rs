@@ -1,5 +1,5 @@
 //! The phrases from which sentences about transactions are built: "process 4 (line 7)", "x=[1 2]",
-//! "process 2's append of 3 to x". Transactions are named by their positions in the history.
+//! "process 2's append of 3 to x".
 
 use crate::explain::words;
 use crate::history::{Access, AccessKind, History, Key, Value};

@@ -1,6 +1,6 @@
 //! Reduces a violating history to a few transactions that still violate the level.
 //!
-//! A *piece* is a subset of the transactions, as a history of its own. Removing a writer must not
+//! A piece is a subset of the transactions, as a history of its own. Removing a writer must not
 //! create a violation, so its values are *erased* from the reads that remain: a read of a register
 //! becomes unanswered, and a list loses the element. Without the writer of x=1, for example, a read
 //! of x=1 would otherwise look like a read of a value that nobody wrote. A value with several
@@ -60,8 +60,7 @@ pub(super) struct Piece {
 
 impl Piece {
     /// The transactions at the ascending positions `keep`, and the other possible writers of their
-    /// *ambiguous* reads, which are reads of a value that has several sources. Without those
-    /// writers the reads would be erased, and the violation too.
+    /// ambiguous reads. Without those writers the reads would be erased, and the violation too.
     pub(super) fn of(history: &History, keep: &[u32]) -> Piece {
         let mut keep = keep.to_vec();
         for _ in 0..ROUNDS_MAX {
@@ -295,8 +294,7 @@ type TransactionSet = HashSet<u32, foldhash::fast::FixedState>;
 /// The ascending positions of the transactions in a contradiction, and of the others that a piece
 /// needs to show the same contradiction.
 ///
-/// `transactions` are *numbers*, with which `facts` counts only the transactions that took effect.
-/// A *position* is an index in the history. `facts` uses numbers, except for its ambiguous reads.
+/// `transactions` are transaction numbers. `facts` uses numbers, except for its ambiguous reads.
 pub(super) fn with_sources(facts: &Facts, transactions: Vec<u32>) -> Vec<u32> {
     let mut needed: TransactionSet = transactions.iter().copied().collect();
     let mut positions: Vec<u32> = Vec::new();

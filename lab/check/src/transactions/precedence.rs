@@ -1,11 +1,6 @@
 //! The precedence graph: the edges that every order must respect, under snapshot isolation,
 //! serializability or a stronger level. `search` adds the edges that depend on a choice.
 //!
-//! A *dependency* leads from a writer to a transaction that saw its write. An *anti-dependency*
-//! leads from a reader to a writer whose write it missed. Both come from the *facts*, which say
-//! whose write each read saw. A key is a *register*, which holds the last value written, or a
-//! *list* of appended elements.
-//!
 //! Under serializability a transaction is one node. Under snapshot isolation it is two: its
 //! *start*, at which it reads, and its *commit*. A dependency leads from a commit to a start, and
 //! an anti-dependency from a start to a commit. Nothing leads from a commit back to its own start,
@@ -13,8 +8,8 @@
 //! isolation forbids (Cerone and Gotsman 2016), and one search serves both levels. For example,
 //! write skew is two anti-dependencies in a row: a cycle with one node each, but not with two.
 //!
-//! Where many transactions precede many others, a *helper* node between them reduces the number of
-//! edges from the product to the sum. So the graph is linear in the size of the history.
+//! Where many transactions precede many others, a helper between them reduces the number of edges
+//! from the product to the sum. So the graph is linear in the size of the history.
 
 use super::facts::{AppendOrder, Facts, INITIAL, ListRead, Snapshots};
 use super::rows::Rows;

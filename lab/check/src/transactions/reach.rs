@@ -1,5 +1,4 @@
-//! Refutes the linearizability of a bank by the range of balances that each account can reach. A
-//! *bank* is a history of transfers between accounts, and of reads of all balances.
+//! Refutes the linearizability of a bank by the range of balances that each account can reach.
 //!
 //! At a read, an account has certainly had the transfers that completed before the read began. It
 //! may also have had any transfer that was invoked before the read ended, and did not fail. So each

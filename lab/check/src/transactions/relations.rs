@@ -1,14 +1,9 @@
 //! The dependencies among the few transactions of a violation, in the terms of Adya, Liskov and
 //! O'Neil (2000). `telling_cycle` drives this module, and picks a cycle of them as the explanation.
 //!
-//! A *step* is one reason why a transaction precedes another. The second may have read the first's
-//! write (`Why::ReadsFrom`), or written a newer version (`Why::WriteOrder`). In an
-//! *anti-dependency* (`Why::Overwrites`), the first read a key and missed the second's write, which
-//! is newer than the one that it read.
-//!
-//! The replies say who read from whom. The other two kinds depend on the *version order*, the order
-//! of the writes of a key. A read of a list shows that order, but a register holds only its last
-//! value. So the version order is built up in stages, from the most to the least certain:
+//! The replies say who read from whom. The other dependencies follow from the version order. A read
+//! of a list shows that order, but a register holds only its last value. So the version order is
+//! built up in stages, from the most to the least certain:
 //!
 //! 1. A write is newer than the writes that its transaction saw.
 //! 2. If the caller wishes, versions are in the order in which they were written.

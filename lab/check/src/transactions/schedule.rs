@@ -1,8 +1,6 @@
 //! Guesses a first order that explains most reads, so that `search` has little to repair.
 //!
-//! This heuristic is our own. The *precedence graph* has the edges that every order must respect. A
-//! transaction is one node in it, or under snapshot isolation two: its start and its commit.
-//! *Helper* nodes only bundle edges. The heuristic sorts this graph topologically, earliest node
+//! This heuristic is our own. It sorts the graph of `precedence` topologically, earliest node
 //! first, and simulates the store while it does so. A node is *blocked* at a key, and waits, if
 //! - it would read a register that does not hold the value that it really read;
 //! - it would replace a value that another transaction has yet to read; or

@@ -10,13 +10,11 @@
 //! - Under snapshot isolation, if two writers of one key overlap, either must commit before the
 //!   other starts.
 //!
-//! Either situation is a *fault*. Under snapshot isolation a transaction has two nodes in the
-//! graph: its *start*, at which it reads, and its *commit*. At the other levels these are one node.
-//! Each repair adds one of two edges to the graph, and `order` moves the nodes accordingly. Taking
-//! the first edge is a *choice*. If that edge would close a cycle, the second is *forced*. If the
-//! second would too, the search undoes the latest choice that the cycles depend on, and forces its
-//! alternative (backjumping). If they depend on no choice, no order exists, and the transactions on
-//! those cycles are the proof.
+//! Either situation is a *fault*. Each repair adds one of two edges to the graph, and `order` moves
+//! the nodes accordingly. Taking the first edge is a *choice*. If that edge would close a cycle,
+//! the second is *forced*. If the second would too, the search undoes the latest choice that the
+//! cycles depend on, and forces its alternative (backjumping). If they depend on no choice, no
+//! order exists, and the transactions on those cycles are the proof.
 
 use std::collections::BinaryHeap;
 

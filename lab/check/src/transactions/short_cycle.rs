@@ -1,7 +1,7 @@
 //! Finds a short cycle in a graph, because few transactions are easier to understand than many.
 //!
 //! The *length* of a cycle is the number of its nodes that belong to transactions. The other nodes
-//! are *helpers*, which only stand for a bundle of edges: T1 → helper → T2 → T1 has length 2.
+//! are helpers: T1 → helper → T2 → T1 has length 2.
 //!
 //! A breadth-first search from a node finds the shortest cycle through it. Helpers go to the front
 //! of the queue, since they add no length (a 0-1 breadth-first search). One search is linear in the

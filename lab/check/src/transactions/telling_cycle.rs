@@ -1,19 +1,15 @@
 //! Picks the cycle of dependencies that best explains a violation. The verdict is decided already;
 //! without a cycle, the report only says that the transactions have no valid order.
 //!
-//! The method is our own. `relations` builds up the *version order*, the order of the writes of
-//! each key, one inference at a time. After each, all paths of length 2, 3 and so on are tried. The
-//! search stops at the first cycle that the level forbids, because anything at all could be
-//! inferred from that contradiction. Trying all paths is exponential, so the work is limited.
+//! The method is our own. `relations` builds up the version order, one inference at a time. After
+//! each, all paths of length 2, 3 and so on are tried. The search stops at the first cycle that the
+//! level forbids, because anything at all could be inferred from that contradiction. Trying all
+//! paths is exponential, so the work is limited.
 //!
 //! The name of a cycle must not claim too much. "Read skew", for example, says that snapshot
 //! isolation is violated. If the transactions satisfy it with another version order, the cycle does
 //! not *deserve* its name. It is used only if no other is found, and the sentence then says that it
 //! assumes the versions in the order in which they were written.
-//!
-//! A *piece* is the few transactions of the violation, as a history of their own. A *step* of a
-//! cycle says why one transaction precedes another. In an *anti-dependency* (`Why::Overwrites`),
-//! the first read a key and missed the second's write of it.
 
 use std::cell::OnceCell;
 

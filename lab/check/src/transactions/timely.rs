@@ -1,5 +1,5 @@
 //! Speeds up the `search` for an order of transactions by assuming real time, for levels that do
-//! not require it. Real time puts a transaction after all that completed before it was invoked.
+//! not require it.
 //!
 //! An order that also respects real time satisfies the level, and is found much sooner: most stores
 //! commit in the order of time, and only concurrent transactions are left to order. A transaction
@@ -12,8 +12,6 @@
 //!
 //! This heuristic is our own. It costs a limited number of searches with a part of the budget each.
 //! If none decides, the search runs without real time and with the whole budget.
-//!
-//! The `Facts` number the transactions that took effect, and say whose write each read saw.
 
 use super::facts::{Facts, INITIAL, Read};
 use super::piece::{Piece, with_sources};
@@ -88,9 +86,8 @@ pub(super) fn find(
         if !may_need_time {
             return SearchOutcome::Contradiction(transactions);
         }
-        // The contradiction is also real if its transactions violate the level as a history of
-        // their own, a *piece*. The piece needs the writers that they read from, or their reads
-        // would be erased from it.
+        // The contradiction is also real if its transactions violate the level as a piece. The
+        // piece needs the writers that they read from, or their reads would be erased from it.
         let piece = Piece::of(history, &with_sources(facts, transactions.clone()));
         if violates(&piece.history, level, budget) {
             return SearchOutcome::Contradiction(transactions);

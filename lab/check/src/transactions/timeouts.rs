@@ -1,13 +1,12 @@
 //! Finds a few timed-out transfers of a bank that explain a change of balances. This is a step of
-//! the search in `ledger`, which orders a history of transfers and of reads of all balances.
+//! the search in `ledger`.
 //!
 //! A transfer that timed out may have taken effect at any time after its invocation, or never. If
 //! the completed transfers do not account for the difference between two reads, timed-out ones must
 //! account for the rest. Such a set of timed-out transfers is an *explanation*.
 //!
-//! An account's *residual* is the part of its change that is not explained yet. It is positive if
-//! the account must still receive money. The residuals a=-5, b=+2, c=+3, for example, are explained
-//! by a transfer of 5 from a to b and one of 3 from b to c.
+//! A residual (see `gap`) is positive if the account must still receive money. The residuals a=-5,
+//! b=+2, c=+3, for example, are explained by a transfer of 5 from a to b and one of 3 from b to c.
 //!
 //! Transfers with the same accounts and amount form a *class*. They are interchangeable, so the
 //! search chooses classes. Within a class, transfers are used in the order of their invocation,

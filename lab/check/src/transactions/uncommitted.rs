@@ -1,9 +1,9 @@
 //! Read uncommitted: the writes of committed transactions form no cycle (Adya's PL-1, which forbids
 //! the dirty write, G0).
 //!
-//! A key is a *register*, which holds the last value written, or a *list* of appended elements. A
-//! *version* is what a committed transaction leaves in a key: its last write of a register, or any
-//! of its appends. The graph has an edge from the writer of a version to the writer of a later one.
+//! A *version* is what a committed transaction leaves in a key: its last write of a register, or
+//! any of its appends. The graph has an edge from the writer of a version to the writer of a later
+//! one.
 //!
 //! At this level reads may return uncommitted and intermediate values, so this check cannot share
 //! the other levels' matching of reads with writes, which fails at such a read. Reads still reveal
@@ -13,7 +13,6 @@
 //!
 //! A read of a value that nobody wrote, or of an element twice, violates this level like every
 //! other. The check is one pass over the history and a topological sort, so it is about linear.
-//! Transactions are named by their positions in the history.
 
 use super::{short_cycle, topological};
 use crate::budget::Budget;

@@ -14,13 +14,11 @@
 //! y=1. Read committed holds. Under read atomic R saw W2, so the y=1 that it read must be newer
 //! than y=2. That edge W2→W1 closes a cycle with W1→W2.
 //!
-//! A transaction's *causal past* is all that leads to it through sessions and reads. A *list* is a
-//! key to which values are appended, so each read of it returns a prefix of its final content.
+//! A transaction's *causal past* is all that leads to it through sessions and reads. Each read of a
+//! list returns a prefix of its final content.
 //!
-//! The `Facts` number the transactions, and give for each read the writer `from` of its value. For
-//! a list, that is only the writer of the last element. The nodes of the graph are the numbers of
-//! the transactions, followed by *helpers*. A helper stands for a prefix of a list: it comes after
-//! all writers of that prefix, and before its readers.
+//! The nodes of the graph are the numbers of the transactions, followed by helpers. A helper stands
+//! for a prefix of a list: it comes after all writers of that prefix, and before its readers.
 
 use super::causes::{self, CausalOrder, PrefixRead};
 use super::edges::RequiredEdges;
@@ -83,9 +81,8 @@ pub(super) fn check(
     SearchOutcome::Contradiction(proof(facts, nodes, &edges, causal_edges, &cyclic))
 }
 
-/// The transactions of a short cycle among the nodes `cyclic`, with those that justify its
-/// *inferred* edges, which order two writers because of what a third transaction read. The first
-/// `causal_edges` edges are those along which a transaction learns of another.
+/// The transactions of a short cycle among the nodes `cyclic`, with those that justify its inferred
+/// edges. The first `causal_edges` edges are those along which a transaction learns of another.
 fn proof(
     facts: &Facts,
     nodes: u32,

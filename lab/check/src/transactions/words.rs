@@ -1,17 +1,14 @@
-//! Writes the sentence for a cycle of dependencies among transactions, and for a single step.
+//! Writes the sentence for a cycle of dependencies among transactions, and for a single edge.
 //!
-//! A *step* says why one transaction precedes another. It names the *first* transaction (`before`)
-//! and the *second* (`after`) by their positions in the history, and the key that orders them. The
-//! values that were read and written are looked up here. A function returns `None` if the history
-//! has no such access, and the caller then uses a general sentence.
+//! An edge names the *first* transaction (`before`) and the *second* (`after`) by their positions
+//! in the history, and the key that orders them. The values that were read and written are looked
+//! up here. A function returns `None` if the history has no such access, and the caller then uses a
+//! general sentence.
 //!
-//! A key is a *register*, which holds the last value written, or a *list* of appended elements. A
-//! read is *external* if it shows what other transactions wrote, which a read of a register after
+//! A read is *external* if it shows what other transactions wrote, which a read of a register after
 //! the reader's own write does not.
 //!
-//! In an *anti-dependency* (`Why::Overwrites`), the first transaction read a key and missed the
-//! second's write of it. Well-known anomalies get a sentence of their own; any other cycle is told
-//! step by step.
+//! Well-known anomalies get a sentence of their own; any other cycle is told edge by edge.
 
 use super::anomaly::{Anomaly, Step, of_cycle};
 use super::phrases::{KeyRead, Phrases};

@@ -1,8 +1,7 @@
 //! An index from each key and value to the transactions that wrote it.
 //!
-//! The module `extract` looks up every read here, to find the write that it saw. A key is a
-//! *register*, which holds the last value written, or a *list* of appended elements. An append
-//! counts as a write of the appended element.
+//! The module `extract` looks up every read here, to find the write that it saw. An append counts
+//! as a write of the appended element.
 //!
 //! Writes that no other transaction may see are indexed too, so that a read of one gets the right
 //! name. It is an *aborted read* if the writer failed, and an *intermediate read* if the writer

@@ -1,17 +1,14 @@
 //! Lease timing: a lease does not end early, and is not renewed once it was revoked.
 //!
-//! A *lease* is a timer in etcd. The keys that are attached to it are deleted when it expires or is
-//! revoked. Clients build locks on leases, so either fault can give a lock to two holders.
+//! Clients build locks on leases, so either fault can give a lock to two holders.
 //!
 //! A *renewal* is a grant or a keep-alive that succeeded. A lease must last for its time to live
 //! (TTL) from the invocation of its last renewal, because the store cannot have started the timer
-//! before that. Operations are named by their *position* in the history, which is sorted by
-//! invocation. The *revision* is the store's counter of changes.
+//! before that.
 //!
-//! No reply reports that a lease has expired. But its keys are deleted then, and a *watch*, which
-//! streams the changes of keys to a client, sees that. So if a lease with a TTL of 5 s is renewed
-//! at second 10, and a watch hears at second 12 that its key is gone although no request can have
-//! deleted it, the lease ended early.
+//! No reply reports that a lease has expired. But its keys are deleted then, and a watch sees that.
+//! So if a lease with a TTL of 5 s is renewed at second 10, and a watch hears at second 12 that its
+//! key is gone although no request can have deleted it, the lease ended early.
 //!
 //! An ID may be granted again once its lease has ended. So a renewal counts against a deletion only
 //! if it cannot belong to such a later lease. A second grant also shows that the first lease ended.

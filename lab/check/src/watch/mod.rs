@@ -1,9 +1,5 @@
 //! Checks the watches and leases in a recorded history of etcd.
 //!
-//! A *watch* streams the changes of a range of keys to a client, as events with revisions. The
-//! *revision* is etcd's counter of changes. A *lease* is a timer, at whose end the keys that are
-//! attached to it are deleted.
-//!
 //! The first six of the nine watch guarantees are from etcd's "API guarantees", and the other three
 //! from its robustness suite. [`Guarantee`](crate::guarantees::Guarantee) defines each.
 //!

@@ -1,6 +1,5 @@
 //! The *record*: every change of the store that a history proves, by revision and key. `streams`
-//! compares each watch stream with it. The *revision* is etcd's counter of changes; all changes of
-//! one request share a revision.
+//! compares each watch stream with it. All changes of one request share a revision.
 //!
 //! The checker cannot see the store's log, so it rebuilds what it can from the events of all
 //! streams and the replies to all writes. The record may have *gaps*: a write that timed out, on a

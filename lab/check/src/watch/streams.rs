@@ -1,17 +1,13 @@
-//! The guarantees of one watch stream, with a function for each. They are those of etcd's "API
-//! guarantees" and of its robustness suite. A *watch* streams the changes of a range of keys to a
-//! client, as events. Each has a *revision*, which is etcd's counter of changes and starts at 1.
+//! The guarantees of one watch stream, with a function for each.
 //!
-//! A stream is a sequence of *responses*. A response has events, or is a *progress notification*,
-//! which only names a revision up to which all events have been sent.
+//! A stream is a sequence of *responses*. A response has events, or is a progress notification.
 //!
 //! Each function states its guarantee, and returns a sentence about the first violation. Some
-//! compare the stream with the *record* of all known changes. For example, if a put was answered at
+//! compare the stream with the record of all known changes. For example, if a put was answered at
 //! revision 6 and a watch of its key delivers revisions 5 and 7, the watch is not reliable.
 //!
-//! A *gap* is a revision of which the record knows no change, such as that of a write that timed
-//! out on a key that nobody watched. Any key may have changed in a gap, so a check that a gap could
-//! explain reports nothing. The same goes for a revision of which the record knows only some keys.
+//! Any key may have changed in a gap, so a check that a gap could explain reports nothing. The same
+//! goes for a revision of which the record knows only some keys.
 //!
 //! A check makes a few passes over the stream's events, and at most one over the recorded changes
 //! in the revisions that the stream covers.
@@ -205,8 +201,7 @@ fn filter(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
     None
 }
 
-/// If the watch asked for previous values, each event has the *pair* that its change replaced: the
-/// key with its old value, and the revision that wrote that value.
+/// If the watch asked for previous values, each event has the pair that its change replaced.
 fn previous(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
     if stream.previous == Previous::NotWanted {
         return None;

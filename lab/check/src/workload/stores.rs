@@ -19,7 +19,7 @@ pub(super) trait SimulatedStore {
     fn write(&mut self, process: usize, key: usize, value: i64);
 }
 
-/// One copy of the data, which is linearizable. During a *split brain*, the second half of the
+/// One copy of the data, which is linearizable. During a split brain, the second half of the
 /// processes use a second copy, whose writes are lost afterwards.
 pub(super) struct SingleCopy {
     processes: usize,

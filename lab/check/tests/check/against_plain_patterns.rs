@@ -2,15 +2,10 @@
 //! of the bad patterns.
 //!
 //! Bouajjani et al. (POPL'17) show that a history with unique values violates a causal level
-//! exactly if it has one of a few *bad patterns*. For example, a read returns 1 although the writes
-//! of 1 and 2 precede it causally, in this order. Here each order is a set of pairs, closed
+//! exactly if it has one of a few bad patterns. Here each order is a set of pairs, closed
 //! transitively, and each pattern is a loop over all operations. Only `ReadsFrom`, the write that
 //! each read saw, is shared with the checker; none of its shortcuts is. The cost is polynomial, but
 //! too high for long histories.
-//!
-//! A *session* is the sequence of one process's operations, and *program order* is the order within
-//! each session. The *causal order* is the transitive closure of program order and of the pairs of
-//! a write and a read of it. The *source* of a read is the write that it saw.
 
 use synod_check::budget::Budget;
 use synod_check::causal;

@@ -1,9 +1,5 @@
 //! The check of all levels at once gives the known verdicts of small examples, of the histories in
 //! Bouajjani et al. (POPL'17), and of a thousand random ones.
-//!
-//! The levels form a *ladder*: if one holds, so do those that it implies, and `ladder::check` then
-//! skips their algorithms. The three causal levels are weak causal consistency (CC), causal memory
-//! (CM) and causal convergence (CCv).
 
 use synod_check::budget::Budget;
 use synod_check::formats::{Options, read_all};

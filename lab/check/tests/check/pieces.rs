@@ -1,8 +1,8 @@
 //! If only a search can refute linearizability, the explanation still finds a small violating part.
 //!
 //! A search reports only how far it got, and not which operations conflict. `piece::narrowed`
-//! therefore removes operations until a *piece* is left: a few operations that are not linearizable
-//! by themselves. The logs here need the search, because their values repeat.
+//! therefore removes operations until a piece is left. The logs here need the search, because their
+//! values repeat.
 
 use synod_check::budget::Budget;
 use synod_check::explain::{self, piece};

@@ -354,9 +354,8 @@ fn identities_are_given_out_once() {
     assert_eq!(judged(&format!("{}{}", line("a", 0), line("a", 5))).2, Some(false));
 }
 
-/// A *drain* empties a queue and returns all elements that it took. It counts as a series of
-/// dequeues, the last of which found nothing. It is not atomic, so two concurrent drains may share
-/// the elements.
+/// A drain counts as a series of dequeues, the last of which found nothing. It is not atomic, so
+/// two concurrent drains may share the elements.
 #[test]
 fn drains_are_many_takes() {
     let drains = |first: &str, second: &str| {

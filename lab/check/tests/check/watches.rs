@@ -1,10 +1,7 @@
 //! Violations of each of the nine watch guarantees, and of lease timing, are found, and correct
 //! streams pass.
 //!
-//! A *watch* of etcd streams the changes of a range of keys to a client. Each change is an *event*
-//! with a *revision*, the number that the store increases with every change. A *progress
-//! notification* promises that all events up to its revision were delivered. The guarantees have
-//! short names, such as "ordered"; each test shows what its guarantee forbids.
+//! The guarantees have short names, such as "ordered"; each test shows what its guarantee forbids.
 
 use synod_check::budget::Budget;
 use synod_check::formats::{Options, read_all};
@@ -152,9 +149,8 @@ fn created() {
     assert_eq!(broken(&(more + &stream("", &[vec![event]]))), ["created"]);
 }
 
-/// An event is not refuted if a *gap* may explain it: a revision that no reply and no stream
-/// reports. Here the revisions 6 and 7 are gaps, so nothing is known about the key just before
-/// revision 8.
+/// An event is not refuted if a gap may explain it. Here the revisions 6 and 7 are gaps, so nothing
+/// is known about the key just before revision 8.
 #[test]
 fn gaps_explain() {
     let event = put("a", 6, 8, r#","created":true,"previous":{"value":"5","mod":6}"#);

@@ -1,10 +1,9 @@
-//! Records a *film*: the last steps of a simulated run, for the playground's page. Each step has a
-//! [frame](crate::frames), which is the state of the cluster, with a line of text for each *effect*
-//! of the step. If the run violates a property, such as agreement, the violation is the last step.
+//! Records the film of a simulated run, with a [frame](crate::frames) for each step. If the run
+//! violates a property, such as agreement, the violation is the last step.
 //!
 //! The simulator handles one *event* at a time, such as the arrival of a packet, and writes what
-//! happens in it to a *trace*. A *step* is an event that has left something in the trace. A random
-//! run is not a script, so the user can watch it, but cannot change it.
+//! happens in it to a *trace*. An event counts as a step if it has left something in the trace. A
+//! random run is not a script, so the user can watch it, but cannot change it.
 //!
 //! Drawing a frame reads every replica's log, which is too much work for each event of a long run.
 //! But nobody knows in advance which events are the last ones. So the seed runs twice: the first

@@ -1,10 +1,9 @@
-//! The command `synod play`, which opens the *playground*: a web page on which the user steps
-//! through a simulated cluster. The command has three modes:
+//! The command `synod play`, which opens the playground. The command has three modes:
 //!
 //! - By default it serves the page (module `server`). The module `choice` finds the lesson at
 //!   which the page opens.
-//! - With the flags of `synod simulate`, it first runs that simulation, and also serves its *film*:
-//!   the last steps of the run. The module `film` records them, and `run` encodes them as JSON.
+//! - With the flags of `synod simulate`, it first runs that simulation, and also serves its film.
+//!   The module `film` records it, and `run` encodes it as JSON.
 //! - With `--embed`, it prints a page that needs no server (module `page`), and exits.
 
 mod choice;

@@ -2,8 +2,7 @@
 //!
 //! `synod play` accepts the flags of `synod simulate`, such as `--protocol pbft --seed 7`. This
 //! module runs that simulation, and encodes its [film](super::film) as the JSON that the page gets
-//! from `/run`. A *film* is the last steps of a run. If the run violates a property, such as
-//! agreement, the film ends with that violation.
+//! from `/run`.
 
 use std::collections::VecDeque;
 

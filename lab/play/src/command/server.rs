@@ -1,9 +1,5 @@
 //! The playground's HTTP server. It listens on loopback, and keeps no state between requests.
 //!
-//! On the playground's page, the user gives commands to a simulated cluster. That is a *game*, and
-//! its list of commands is its *script*. The server plays a script, and returns *frames*: the state
-//! of the cluster after each command.
-//!
 //! | request | response |
 //! |---|---|
 //! | `GET /` | the page |

@@ -1,8 +1,6 @@
 //! Compares what the lessons say with what their runs do.
 //!
-//! A lesson is a script for a simulated cluster. Blank lines divide it into *blocks*, and a block
-//! with commands is one step. Playing it gives a *frame*, the state of the cluster, after each
-//! command. A line `# check: FACT` must be one of the [`facts`] of the last frame of its block:
+//! A line `# check: FACT` must be one of the [`facts`] of the last frame of its block:
 //!
 //! | fact | meaning |
 //! |---|---|

@@ -1,8 +1,5 @@
 //! Explanations are also true of anomalies that nobody designed: random replies are replaced by
 //! other ones.
-//!
-//! An *explanation* is a sentence about a violation, with the operations that it cites. The
-//! *verifier* checks it without the checker's reasoning, by trying all orders of those operations.
 
 use synod_check::generate::{self, Random};
 use synod_check::history::{AccessKind, History, Key, Outcome, Reply};

@@ -1,9 +1,4 @@
 //! A model that a user has written gets the features of the built-in ones.
-//!
-//! The history can be split into *partitions*, which are independent objects that are checked
-//! separately. The model may be nondeterministic. A violation is reduced to a *counter-example*, a
-//! few operations that show it, of which the *accused* one has the first impossible reply. The
-//! result can be shown as an HTML page.
 
 use serde_json::Value as Json;
 use synod_check::budget::Budget;
@@ -172,8 +167,7 @@ fn a_nondeterministic_model_allows_each_outcome_until_one_is_read() {
 }
 
 /// The verdict is that of brute force, and the counter-example is a violation by itself. That holds
-/// with timeouts, for any order of the input, and with a model that lets the search *look ahead*,
-/// which means to abandon a state from which a later read cannot get its reply.
+/// with timeouts, for any order of the input, and with a model that lets the search look ahead.
 #[test]
 fn verdicts_agree_with_brute_force_and_counter_examples_fail_alone() {
     let mut violated = 0;

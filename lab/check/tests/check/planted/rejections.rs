@@ -1,9 +1,8 @@
 //! The verifier rejects false explanations. Otherwise it would prove nothing that it accepts those
 //! of the checker.
 //!
-//! An *explanation* is a sentence about a violation, the operations that it cites, and the *steps*
-//! that order them. The first tests falsify one by hand. The last one changes true explanations
-//! systematically; their *culprit* is the operation that the sentence must blame.
+//! The first tests falsify an explanation by hand. The last one changes true explanations
+//! systematically.
 //!
 //! In the history `STALE`, process 0 writes 7 and then 8, process 1 then reads 7, and process 2
 //! reads 8. In `WRITE_SKEW`, process 0 loads p=10 and q=20. Two concurrent transactions then read

@@ -1,7 +1,4 @@
 //! The exact sentences for small histories in which a wrong one is tempting.
-//!
-//! The checker explains a violation with one sentence, and cites the operations that show it. The
-//! *verifier* checks such an explanation without the checker's reasoning.
 
 use synod_check::formats::{Options, read_all};
 use synod_check::history::History;

@@ -2,9 +2,8 @@
 //!
 //! In Jepsen's bank, transfers move money between accounts, and a read returns all balances, such
 //! as `{1 6, 2 0}`. The guarantee "constant-total" demands that all reads have the same total. The
-//! guarantee "bank" also forbids negative balances. An operation is written as
-//! `PROCESS FUNCTION VALUE -> RESULT`. `teller` simulates a correct bank whose transfers may time
-//! out.
+//! guarantee "bank" also forbids negative balances.  `teller` simulates a correct bank whose
+//! transfers may time out.
 
 #[path = "../../../examples/teller/mod.rs"]
 mod teller;

@@ -1,9 +1,4 @@
 //! Sets and counters converge if their final reads show all acknowledged updates.
-//!
-//! A read is *final* if it was invoked after all updates, and is either marked as final or, in a
-//! history without marks, its process's last operation. An operation is written as
-//! `PROCESS FUNCTION VALUE -> RESULT`. The result `info` is a timeout, and `read!` is a marked
-//! read.
 
 use super::verdict;
 

@@ -1,7 +1,5 @@
 //! Details of reading a history: the initial value, fractional times, gzip, the text format of the
 //! checker PolySI, and users' own names for operations.
-//!
-//! `events` takes consecutive operations, each as `PROCESS FUNCTION VALUE -> RESULT`.
 
 use synod_check::formats::{Options, Reader, read_all};
 use synod_check::history::Datum;

@@ -2,8 +2,7 @@
 //!
 //! Read uncommitted allows a *dirty read*, which returns a value that was not committed or not
 //! final. It forbids a *dirty write* (Adya's G0): transactions whose writes take effect in
-//! different orders on different keys. An operation is written as `PROCESS txn ACCESSES`, with
-//! `-> fail` if it failed. An access such as `[:w 7 1]` has a function, a key and a value.
+//! different orders on different keys.
 
 use synod_check::assessment::Assessment;
 use synod_check::budget::Budget;

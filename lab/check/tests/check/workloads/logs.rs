@@ -1,10 +1,7 @@
 //! Kafka-style logs: each anomaly, and what is allowed.
 //!
-//! Each key is an append-only log. A *send* appends a message and returns its offset. A *poll*
-//! returns the next *records*, each as `[offset message]`, of the keys that its process has chosen
-//! with `assign` or `subscribe`. The guarantee "kafka" has the invariants of Jepsen's workload of
-//! that name. An operation is written as `PROCESS FUNCTION VALUE -> RESULT`; the result `info` is a
-//! timeout.
+//! A poll returns each record as `[offset message]`. The guarantee "kafka" has the invariants of
+//! Jepsen's workload of that name.
 
 use super::verdict;
 

@@ -1,10 +1,7 @@
 //! The workloads of Jepsen and Maelstrom get their verdicts, each violation with its sentence, in
 //! every syntax.
 //!
-//! Jepsen tests databases, and Maelstrom is its workbench for toy systems. A *workload* is one of
-//! their kinds of test, such as a bank. Besides the consistency levels, a workload may have
-//! *guarantees* of its own, such as unique IDs. Elle is Jepsen's checker of transactions. This file
-//! has the helpers of the child modules, and the tests that fit none of them.
+//! This file has the helpers of the child modules, and the tests that fit none of them.
 
 mod banks;
 mod convergence;
@@ -21,8 +18,7 @@ use synod_check::verdict::Verdict;
 
 /// Consecutive operations as events in EDN, Jepsen's notation. Each operation is
 /// `PROCESS FUNCTION VALUE -> RESULT`. The result is a value, `fail`, or `info` for a timeout;
-/// without a result the value is repeated. A `!` after the function marks a *final* read, which a
-/// test makes after all updates to see whether the nodes have converged.
+/// without a result the value is repeated. A `!` after the function marks a final read.
 fn events(operations: &[&str]) -> String {
     let mut text = String::new();
     for operation in operations {
@@ -151,8 +147,8 @@ fn too_little_is_not_a_pass() {
     }
 }
 
-/// Elle has levels that the checker does not check itself. Such a level is *bracketed*: it holds if
-/// a stronger level holds, is violated if a weaker one is, and is otherwise unknown.
+/// Elle has levels that the checker does not check itself. They get their verdicts from their
+/// brackets.
 #[test]
 fn elles_levels_are_bracketed() {
     let recording = read(&events(&["0 txn [[:append 7 1]]", "0 txn [[:r 7 nil]] -> [[:r 7 []]]"]));

@@ -1,13 +1,14 @@
 //! Generates histories of a correct store, each with one planted anomaly of a known kind.
 //!
 //! A history has three parts: random operations of a correct store, the few operations of the
-//! anomaly, and more correct ones. The *culprit* is the operation of the anomaly that an
-//! explanation must blame. This file has the [`Timeline`], which gives the operations their times
-//! and processes. Each child module has the store and the anomalies of one model.
+//! anomaly, and more correct ones. This file has the [`Timeline`], which gives the operations their
+//! times and processes. Each child module has the store and the anomalies of one model.
 //!
 //! A *barrier* waits for all replies, so that the operations after it follow those before it in
-//! real time. The probabilities and the lengths of intervals are arbitrary: they make neighbouring
-//! operations overlap, and most operations succeed.
+//! real time. An operation that is recorded *alone* has a barrier on both sides, and the interval
+//! that `during` takes counts from the last barrier. An anomaly is returned as its name and the ID
+//! of its culprit. The probabilities and the lengths of intervals are arbitrary: they make
+//! neighbouring operations overlap, and most operations succeed.
 
 mod queue;
 mod register;

@@ -1,8 +1,4 @@
 //! Generates histories of a first-in-first-out queue, and plants one anomaly in each.
-//!
-//! The `Timeline` gives the operations their times. One that is recorded *alone* overlaps no other
-//! answered operation. An anomaly is returned as its name and the ID of the operation that an
-//! explanation must blame. A dequeue of an empty queue returns nil.
 
 use std::collections::VecDeque;
 

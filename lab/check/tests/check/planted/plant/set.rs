@@ -1,10 +1,5 @@
 //! Generates histories of a set with additions, reads and sometimes removals, and plants one
 //! anomaly in each.
-//!
-//! The `Timeline` gives the operations their times. Its *barrier* waits for all replies. An
-//! operation that is recorded *alone* has a barrier on both sides, and the interval that `during`
-//! takes counts from the last barrier. An anomaly is returned as its name and the ID of the
-//! operation that an explanation must blame.
 
 use synod_check::history::{Call, Key, Outcome, Reply, Value};
 

@@ -4,10 +4,6 @@
 //! it, and `ux` updates it: it reads x first, unless the workload's writes are blind. Transactions
 //! that start before any of them commits see the same state, so `ry ux` and `rx uy` make a write
 //! skew.
-//!
-//! The `Timeline` gives each transaction its times and its process. Its *barrier* waits for all
-//! replies, so that later transactions follow the earlier ones in real time. The *culprit* of an
-//! anomaly is the transaction that an explanation must blame.
 
 use synod_check::history::{Access, AccessKind, Call, Key, ModelKind, Outcome, Reply, Value};
 use synod_check::transactions::Anomaly;

@@ -1,12 +1,7 @@
 //! The sentences about queues and stacks that are not linearizable, and what each of them claims.
 //!
 //! A history records a push as an enqueue and a pop as a dequeue. A dequeue that found nothing
-//! returns nil. The claims are checked in the whole history.
-//!
-//! A `Rule` has the template of a sentence. Its holes match a *cited* operation, which is one that
-//! the explanation shows (`{did}`, `{who}`), or an element (`{value}`). The claim gets a term for
-//! each hole, in order, and `blamed` lists the holes whose operations the sentence accuses.
-//! `case.before` means that one operation completed before the other was called.
+//! returns nil.
 
 use synod_check::explain::words;
 use synod_check::history::{Call, ModelKind, Operation, Reply, Value};

@@ -3,11 +3,6 @@
 //! The level is about the end of the whole history, so no order of the cited operations is tried.
 //! Instead each rule checks its definition in the whole history. A read is *final* if no update of
 //! its set was still to come; only a final read must be complete.
-//!
-//! The *cited* operations are those that the explanation shows. A `Rule` has the template of a
-//! sentence, whose holes match a cited operation by its process (`{who}`), or an element
-//! (`{value}`). The claim gets a term for each hole, in order, and `blamed` lists the holes whose
-//! operations the sentence accuses.
 
 use synod_check::history::{Call, Outcome};
 

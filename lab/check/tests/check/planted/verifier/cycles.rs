@@ -8,10 +8,8 @@
 //! - real time, or the order within one process (its *session*).
 //!
 //! A sentence is either one of a few fixed forms, or a chain of clauses with one dependency each.
-//! Both are given as templates, whose holes in braces match a *cited* transaction (one that the
-//! explanation shows) or an access of the transaction named last. Each match is a `Term`. Every
-//! dependency must hold in the history, and each must end where the next begins. The kinds of the
-//! dependencies then decide which name the cycle may have.
+//! Every dependency must hold in the history, and each must end where the next begins. The kinds of
+//! the dependencies then decide which name the cycle may have.
 //!
 //! A register does not reveal the order of its versions. One version counts as older than another
 //! if reads, real time or sessions show that. It also counts as older if the cited reads force that
@@ -183,9 +181,8 @@ fn dependency(from: u32, to: u32, why: Why, key: Key) -> Dependency {
     Dependency { from, to, why, key: Some(key) }
 }
 
-/// Accepts a story that states a true cycle, if that cycle is the named anomaly. The *story* is the
-/// sentence without the name at its end. It may fit the cited transactions in several ways, and one
-/// true reading suffices.
+/// Accepts a story that states a true cycle, if that cycle is the named anomaly. It may fit the
+/// cited transactions in several ways, and one true reading suffices.
 pub(super) fn verify(case: &Case<'_>, story: &str, anomaly: Anomaly) -> Result<Accepted, Rejected> {
     // The first note says that another choice of a read's source gives a cycle too. It needs no
     // check here, because the caller has tried all choices by brute force.

@@ -1,13 +1,12 @@
 //! Verifies why a register, a set, a queue or a stack is not linearizable.
 //!
-//! An explanation *cites* a few operations, which must have no legal order. But cutting operations
-//! out of a history can create a violation: without its write, every read is impossible. So the
-//! operations that are not cited may help the cited ones: any write of a register, the other
-//! operations on a cited element, any dequeue of unknown outcome. Members of a set on which no
-//! operation is cited are ignored.
+//! The cited operations must have no legal order. But cutting operations out of a history can
+//! create a violation: without its write, every read is impossible. So the operations that are not
+//! cited may help the cited ones: any write of a register, the other operations on a cited element,
+//! any dequeue of unknown outcome. Members of a set on which no operation is cited are ignored.
 //!
 //! The sentence must then be true. The sentences about each model are in `registers`, `sets` and
-//! `containers`, as *rules*: a template with holes for operations, and a claim about those.
+//! `containers`.
 
 use synod_check::history::{Call, ModelKind, NEVER, Operation, Outcome, Reply, Value};
 

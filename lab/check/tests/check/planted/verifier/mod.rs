@@ -1,7 +1,6 @@
 //! Verifies the checker's explanation of a violation, with none of the checker's reasoning.
 //!
-//! An explanation is the sentence that a user reads, and the operations that it *cites*. The
-//! verifier checks that:
+//! The verifier checks that:
 //! 1. the cited operations alone violate the level, by trying all their orders;
 //! 2. the anomaly that the sentence describes meets its definition;
 //! 3. every "before", "after" and "never" in the sentence holds in the whole history.
@@ -15,7 +14,10 @@
 //! because an explanation cites few operations. The method is our own.
 //!
 //! [`verify`] picks the module for the model and the level. `template` parses sentences, and
-//! `orders` and `referee` try the orders. Operations are named by their positions in the history.
+//! `orders` and `views` try the orders.
+//!
+//! A `Rule` has the template of a sentence. Its claim gets a term for each hole, in order, and is
+//! checked in the whole history. `blamed` lists the holes whose operations the sentence accuses.
 
 mod containers;
 mod convergence;

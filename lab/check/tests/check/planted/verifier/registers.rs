@@ -4,12 +4,6 @@
 //! expects it. It *leaves* the value that the register certainly has right after it. The claims are
 //! checked in the whole history: "never written" is false if an operation that is not cited wrote
 //! the value.
-//!
-//! The *cited* operations are those that the explanation shows. A `Rule` has the template of a
-//! sentence. Its holes match a cited operation (`{did}`, `{the}`, `{who}`) or a value
-//! (`{assignment}`). The claim gets a term for each hole, in order, and `blamed` lists the holes
-//! whose operations the sentence accuses. `case.before` means that one operation completed before
-//! the other was called.
 
 use synod_check::history::{Call, Operation, Value};
 

@@ -1,13 +1,7 @@
 //! The sentences about sets that are not linearizable, and what each of them claims.
 //!
-//! The claims are checked in the whole history. An element may be added and removed several times,
-//! so a claim about "the add" must hold for every add of the element that did not fail.
-//!
-//! A `Rule` has the template of a sentence. Its holes match an operation (`{did}`), an operation
-//! named by its process (`{who}`), or an element (`{value}`). The claim gets a term for each hole,
-//! in order, and `blamed` lists the holes whose operations the sentence accuses. `case.calls` finds
-//! the operations with a given call on the same set, without the failed ones. `case.before` means
-//! that one operation completed before the other was called.
+//! An element may be added and removed several times, so a claim about "the add" must hold for
+//! every add of the element that did not fail.
 
 use synod_check::history::{Call, Reply, Value};
 

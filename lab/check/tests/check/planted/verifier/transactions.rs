@@ -4,11 +4,6 @@
 //! transaction wrote: read of a value that was never written". First the cited transactions must
 //! violate the level by brute force (`isolation`). Then the story must be true and fit the name.
 //! The stories that need no cycle of dependencies are verified here, and the others in `cycles`.
-//!
-//! The *cited* transactions are those that the explanation shows. A `Rule` has a template, whose
-//! holes in braces match a transaction or one of its accesses. Its claim gets a `Term` for each
-//! hole, in order: `op` is the transaction, and `at` the position of the access in it. `blamed`
-//! lists the holes whose transactions the sentence accuses.
 
 use synod_check::history::{AccessKind, Call, History, Key, Outcome, Reply, Value};
 use synod_check::transactions::Anomaly;

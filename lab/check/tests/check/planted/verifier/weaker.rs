@@ -3,12 +3,6 @@
 //! Real time does not count here. "A must come before B" is true if a path of sessions and reads
 //! leads from A to B. The cited operations are judged by `synod_check::brute`, which tries the
 //! definition of the level and is not one of the algorithms under test.
-//!
-//! The *cited* operations are those that the explanation shows, and a *session* is the sequence of
-//! one process's operations. An operation *finds* a value if it reads it, or if it is a successful
-//! compare-and-set that expects it. A `Rule` has the template of a sentence, whose holes in braces
-//! match cited operations or their values. Its claim gets a term for each hole, in order, and
-//! `blamed` lists the holes whose operations the sentence accuses.
 
 use synod_check::brute;
 use synod_check::history::{Clock, Outcome};
