@@ -87,7 +87,6 @@ use std::io::{BufRead, BufReader, Cursor, Read};
 use crate::history::History;
 use crate::recording::Recording;
 use detect::HEAD_BYTES;
-use encoding::{Decoded, Encoding};
 use form::Notation;
 use options::ReadPlan;
 
@@ -188,16 +187,8 @@ impl Reader {
             rest = Box::new(gzip::decompressed(Cursor::new(head).chain(rest)));
             head = read_head(&mut rest)?;
         }
-        let encoding = Encoding::of(&head);
-        // `mark` is the length of the byte-order mark. UTF-8 without one needs no decoding.
-        let is_plain_utf8 = encoding == Encoding::Utf8 { mark: 0 };
-        if !is_plain_utf8 {
-            let mut whole = Cursor::new(head).chain(rest);
-            // The byte-order mark was found in the head, so it can be skipped without a read.
-            whole.consume(encoding.mark_bytes());
-            rest = Box::new(Decoded::new(whole, encoding));
-            head = read_head(&mut rest)?;
-        }
+        rest = encoding::decoded(head, rest);
+        head = read_head(&mut rest)?;
         self.read_text(head, rest, name, sink)
     }
 
