@@ -2,11 +2,11 @@
 //! [`revisions`](super::revisions).
 //!
 //! A *group* is the answered operations with one revision in their replies. Before each group, the
-//! replay fills the gaps with candidates: operations of unknown outcome, expiries of leases, or
-//! members of the group whose replies do not say whether they changed the store. A wrong candidate
-//! may show only many revisions later, when a reply differs. So each *choice* of a candidate keeps
-//! a copy of the store, and the replay backtracks to the latest choice that has another candidate.
-//! The history is violated only if no choice has one.
+//! replay fills the gaps with candidates. A member of the group is one too, if its reply does not
+//! say whether it changed the store. A wrong candidate may show only many revisions later, when a
+//! reply differs. So each *choice* of a candidate keeps a copy of the store, and the replay
+//! backtracks to the latest choice that has another candidate. The history is violated only if no
+//! choice has one.
 
 use hashbrown::HashSet;
 
@@ -412,10 +412,12 @@ impl<'a> Replay<'a> {
         let request = self.request(i);
         let reply = self.reply(i);
         self.has_guessed |= store.must_guess(&self.names, request, reply);
-        // With several grants of an ID, `waiting.rs` may give a request to the wrong lease.
+        // With several grants of an ID, `waiting.rs` may give a request to the wrong lease, unless
+        // that request must follow this grant anyway.
         if let Request::LeaseGrant { id, .. } = request {
             let mut grants = self.clues.grants_of(*id).iter();
-            self.has_guessed |= grants.any(|&other| other != i) && !self.waiting.is_empty();
+            let has_concurrent = self.waiting.iter().any(|&other| !self.must_precede(i, other));
+            self.has_guessed |= has_concurrent && grants.any(|&other| other != i);
         }
         store.apply(&self.names, request, reply)
     }

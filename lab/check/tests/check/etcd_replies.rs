@@ -47,6 +47,17 @@ fn a_lease_from_before_the_history_may_be_granted_again() {
     assert_eq!(holds(&[&refused_before, &revoke, &grant]), Some(false));
 }
 
+/// Leases that follow one another leave nothing to guess, so a wrong reply after them is refuted.
+#[test]
+fn an_id_that_is_granted_twice_hides_no_violation() {
+    let line =
+        |(at, request): (u64, _)| operation(2 * at, 2 * at + 1, request, r#"{"revision":1}"#);
+    let lines: String = (0..).zip([GRANT, REVOKE, GRANT, REVOKE]).map(line).collect();
+    let invented = r#"{"revision":1,"pairs":[{"key":"x","value":"1"}]}"#;
+    let read = operation(10, 11, r#"{"range":{"key":"x"}}"#, invented);
+    assert_eq!(decided(&[&lines, &read], "linearizable"), Some(false));
+}
+
 const PUT: &str = r#"{"put":{"key":"x","value":"1"}}"#;
 const AT_2: &str = r#"{"revision":2}"#;
 
