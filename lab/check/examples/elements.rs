@@ -15,12 +15,14 @@
 //! the first element that is inserted in the second half of the history. The operations are applied
 //! one after another, and `schedule` gives them overlapping intervals.
 
+mod dice;
 mod schedule;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, BufWriter, Write};
 
-use schedule::{Dice, Interval, Schedule};
+use dice::Dice;
+use schedule::{Interval, Schedule};
 
 /// Any seed would do, but measurements are comparable only while it stays the same.
 const SEED: u64 = 0x5eed;
@@ -159,7 +161,7 @@ fn write_operations(
     let insert_name = if kind.is_set() { "add" } else { "enqueue" };
     let take_name = if kind.is_set() { "remove" } else { "dequeue" };
     for index in 0..count {
-        let Interval { process, start, end } = schedule.draw(&mut dice, index);
+        let Interval { process, start, end } = schedule.draw(index, |limit| dice.below(limit));
         let should_take = container.should_take(&mut dice);
         // Every element is distinct, so that a removal identifies the insertion that it undoes.
         let new_element = match kind {

@@ -9,12 +9,14 @@
 //!
 //! The operations are applied one after another, and `schedule` gives them overlapping intervals.
 
+mod dice;
 mod schedule;
 
 use std::io::{self, BufWriter, Write};
 use std::ops::Range;
 
-use schedule::{Dice, Interval, Schedule};
+use dice::Dice;
+use schedule::{Interval, Schedule};
 
 /// Any seed would do, but measurements are comparable only while it stays the same.
 const SEED: u64 = 0x5eed;
@@ -66,7 +68,7 @@ fn write_register(out: &mut impl Write, count: u64, stale: Range<u64>) -> io::Re
     let mut value = 0;
     let mut old_value = 0;
     for index in 0..count {
-        let Interval { process, start, end } = schedule.draw(&mut dice, index);
+        let Interval { process, start, end } = schedule.draw(index, |limit| dice.below(limit));
         let is_write = dice.below(2) == 0;
         if is_write {
             if index % SAVE_OLD_VALUE_EVERY == 0 {
@@ -97,7 +99,7 @@ fn write_etcd(out: &mut impl Write, count: u64, stale: Range<u64>) -> io::Result
     // An empty etcd is at revision 1.
     let mut store = EtcdStore { entries: vec![None; KEYS], revision: 1 };
     for index in 0..count {
-        let Interval { process, start, end } = schedule.draw(&mut dice, index);
+        let Interval { process, start, end } = schedule.draw(index, |limit| dice.below(limit));
         let key = dice.below(KEYS as u64) as usize;
         write!(out, r#"{{"process":{process},"start":{start},"end":{end},"#)?;
         match dice.below(10) {

@@ -12,23 +12,19 @@
 //! | `snapshot` | It reads as of its start. Only write conflicts abort it, so write skew remains. |
 //! | `stale` | As `serial`, but every thousandth transaction only reads, from a lagging replica. |
 //!
-//! In *write skew*, two concurrent transactions each read a key that the other writes, and both
-//! commit. Snapshot isolation allows that, but serializability does not.
-//!
-//! A transaction has one to four *accesses*, each a read or a write of one key with equal chance.
-//! The transactions commit one after another, each at its own *commit time*, and get overlapping
-//! intervals around those times. The store keeps every version of a key, so a transaction can read
-//! as of an earlier time.
+//! A transaction has one to four accesses, each a read or a write of one key with equal chance. It
+//! commits at its effect time, around which `schedule` gives it an interval. The store keeps every
+//! version of a key, so a transaction can read as of an earlier time.
+
+mod schedule;
 
 use std::io::{self, BufWriter, Write};
 
+use schedule::{Interval, Schedule};
 use synod_check::generate::Random;
 
 /// Any seed would do, but measurements are comparable only while it stays the same.
 const SEED: u64 = 0x5eed;
-
-/// The number of processes. Each runs one transaction at a time.
-const PROCESSES: usize = 20;
 
 /// The number of keys in use at any time. With fewer keys, more transactions conflict.
 const ACTIVE_KEYS: usize = 10;
@@ -40,21 +36,11 @@ const WRITES_MAX: usize = 32;
 /// The number of accesses in the longest transaction.
 const LONGEST_TRANSACTION: usize = 4;
 
-/// The commit time of the first transaction. It leaves room for a start before it.
-const FIRST_COMMIT_TIME: u64 = 100;
-
-/// The time from one commit to the next.
-const COMMIT_SPACING: u64 = 2;
-
-/// A transaction starts less than this long before its commit, and ends less than this long after
-/// it. A larger number makes more transactions overlap.
-const SPREAD: usize = 16;
-
 /// In the store `stale`, one of this many transactions reads from the lagging replica.
 const STALE_EVERY: u64 = 1000;
 
-/// The time by which that replica lags. It is far more than [`SPREAD`], so that the replica misses
-/// transactions that ended before the read began.
+/// The time by which that replica lags. It is far more than a transaction lasts, so that the
+/// replica misses transactions that ended before the read began.
 const REPLICA_LAG: u64 = 200;
 
 /// What a key holds.
@@ -86,7 +72,7 @@ fn main() -> io::Result<()> {
     };
 
     let mut out = BufWriter::with_capacity(1 << 20, io::stdout().lock());
-    let mut generator = Generator::new(datatype, store);
+    let mut generator = Generator::new(datatype, store, SEED);
     for index in 0..count {
         generator.write_transaction(&mut out, index)?;
     }
@@ -97,13 +83,6 @@ fn main() -> io::Result<()> {
 struct Version {
     commit_time: u64,
     value: u64,
-}
-
-/// Who runs a transaction, and when.
-struct Interval {
-    process: usize,
-    start: u64,
-    end: u64,
 }
 
 /// A transaction that has not committed yet.
@@ -121,8 +100,7 @@ struct Generator {
     datatype: Datatype,
     store: Store,
     random: Random,
-    /// The end time of each process's latest transaction.
-    busy_until: [u64; PROCESSES],
+    schedule: Schedule,
     /// The versions of each key, oldest first. A key is an index into this list.
     versions: Vec<Vec<Version>>,
     /// The keys in use. A *slot* is an index into this list.
@@ -130,12 +108,12 @@ struct Generator {
 }
 
 impl Generator {
-    fn new(datatype: Datatype, store: Store) -> Generator {
+    fn new(datatype: Datatype, store: Store, seed: u64) -> Generator {
         Generator {
             datatype,
             store,
-            random: Random::new(SEED),
-            busy_until: [0; PROCESSES],
+            random: Random::new(seed),
+            schedule: Schedule::default(),
             versions: (0..ACTIVE_KEYS).map(|_| Vec::new()).collect(),
             active_keys: (0..ACTIVE_KEYS).collect(),
         }
@@ -143,8 +121,9 @@ impl Generator {
 
     /// Runs the transaction with this index, counted from 0, and writes its line of the history.
     fn write_transaction(&mut self, out: &mut impl Write, index: u64) -> io::Result<()> {
-        let commit_time = FIRST_COMMIT_TIME + COMMIT_SPACING * index;
-        let Interval { process, start, end } = self.draw_interval(commit_time);
+        let commit_time = schedule::effect_time(index);
+        let below = |limit| self.random.below(limit as usize) as u64;
+        let Interval { process, start, end } = self.schedule.draw(index, below);
         let is_stale = self.store == Store::Stale && index % STALE_EVERY == STALE_EVERY - 1;
         let read_time = match self.store {
             Store::Snapshot => start,
@@ -179,23 +158,6 @@ impl Generator {
         let accesses = accesses.join(",");
         write!(out, r#"{{"process":{process},"f":"txn","value":[{accesses}],"#)?;
         writeln!(out, r#""start":{start},"end":{end}{failure}}}"#)
-    }
-
-    /// Chooses an idle process, and an interval that contains the commit time.
-    fn draw_interval(&mut self, commit_time: u64) -> Interval {
-        // This loop ends: fewer than `SPREAD / COMMIT_SPACING` earlier transactions can still be
-        // running, and there are more processes than that.
-        let mut process = self.random.below(PROCESSES);
-        while self.busy_until[process] >= commit_time {
-            process = (process + 1) % PROCESSES;
-        }
-        // The transactions of one process must not overlap.
-        let earliest_start = self.busy_until[process] + 1;
-        let drawn_start = commit_time.saturating_sub(self.random.below(SPREAD) as u64);
-        let start = earliest_start.max(drawn_start);
-        let end = commit_time + self.random.below(SPREAD) as u64;
-        self.busy_until[process] = end;
-        Interval { process, start, end }
     }
 
     /// Adds a write of the key in `slot` to the transaction, and returns the access as JSON.
@@ -240,5 +202,64 @@ impl Generator {
             Datatype::Register => values.pop().unwrap_or_else(|| "null".into()),
         };
         format!(r#"["r",{key},{result}]"#)
+    }
+}
+
+/// On histories too long for brute force, the checker finds the level of the store.
+#[cfg(test)]
+mod tests {
+    use synod_check::history::{Clock, History};
+    use synod_check::verdict::Level;
+    use synod_check::{budget::Budget, formats, ladder};
+
+    use super::{Datatype, Generator, Random, Store};
+
+    /// The number of histories in a test. Debug builds are slow, and take fewer.
+    const ROUNDS: u64 = if cfg!(debug_assertions) { 20 } else { 300 };
+
+    fn history(datatype: Datatype, store: Store, seed: u64) -> History {
+        // Neighbouring seeds of `Random` give overlapping sequences.
+        let mut generator = Generator::new(datatype, store, Random::new(seed).bits());
+        let mut text = Vec::new();
+        for index in 0..500 {
+            generator.write_transaction(&mut text, index).unwrap();
+        }
+        formats::read_all(&text[..], "long", &formats::Options::default()).unwrap().remove(0)
+    }
+
+    /// The limit of steps is arbitrary; it stops a search that finds no order.
+    fn holds(history: &History, level: Level) -> Option<bool> {
+        ladder::check(history, &Budget { steps_max: 2_000_000, ..Budget::default() }).decided(level)
+    }
+
+    /// A serial store is proved strictly serializable. A store of snapshots is proved snapshot
+    /// isolated, although most of its histories are not serializable.
+    #[test]
+    fn each_store_has_its_level() {
+        for datatype in [Datatype::Register, Datatype::List] {
+            let mut skewed = 0;
+            for seed in 0..ROUNDS {
+                let serial = history(datatype, Store::Serial, seed);
+                assert_eq!(holds(&serial, Level::Linearizable), Some(true), "seed {seed}");
+                let snapshots = history(datatype, Store::Snapshot, seed);
+                assert_eq!(holds(&snapshots, Level::SnapshotIsolation), Some(true), "seed {seed}");
+                skewed += u64::from(holds(&snapshots, Level::Serializable) == Some(false));
+            }
+            assert!(skewed > ROUNDS / 2, "only {skewed} of {ROUNDS} have write skew");
+        }
+    }
+
+    /// A serial store is never refuted, even if the times of different processes cannot be
+    /// compared. The times then give no hint at the order, so the verdict may be unknown. Such
+    /// searches are slow, so this test takes a quarter of the histories.
+    #[test]
+    fn without_a_clock_nothing_is_denied() {
+        let mut verdicts = Vec::new();
+        for seed in 0..ROUNDS / 4 {
+            let mut history = history(Datatype::Register, Store::Serial, seed);
+            history.clock = Clock::PerProcess;
+            verdicts.push(holds(&history, Level::Serializable));
+        }
+        assert!(verdicts.contains(&Some(true)) && !verdicts.contains(&Some(false)), "{verdicts:?}");
     }
 }

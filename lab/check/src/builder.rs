@@ -1,7 +1,7 @@
 //! Builds a [`History`] with valid invariants from the events or intervals of an input.
 //!
-//! An input records operations in one of two ways. It may have two *events* for each, in the order
-//! in which they happened: pass them to [`Builder::invoke`] and [`Builder::complete`]. Between the
+//! An input records operations in one of two ways. It may have two events for each, in the order in
+//! which they happened: pass them to [`Builder::invoke`] and [`Builder::complete`]. Between the
 //! two, the call is *open*. Or it has one *interval* with both times, for [`Builder::push`].
 //!
 //! Every importer, generator and user of the library uses the builder, so that anomalies of an

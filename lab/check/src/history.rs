@@ -226,7 +226,7 @@ pub enum Clock {
 pub enum ModelKind {
     /// One register for each key: read, write, cas, delete.
     Register,
-    /// One register for each key, with a *version* that counts its writes. Replies have the version
+    /// One register for each key, with a version that counts its writes. Replies have the version
     /// beside the value, as in Jepsen's tests of etcd.
     Versioned,
     /// A text for each key: get, put, append.

@@ -8,8 +8,9 @@
 //!
 //! A [`ReadsFrom`] holds both in a few flat arrays, and is built in linear time. It numbers the
 //! operations session by session, so within one session the smaller number is the earlier
-//! operation, and an operation's index in its session is a subtraction. These numbers ([`Op`])
-//! differ from the positions in the history; [`ReadsFrom::origin`] leads back.
+//! operation, and an operation's index in its session ([`ReadsFrom::position`]) is a subtraction.
+//! These numbers ([`Op`]) differ from the positions in the history; [`ReadsFrom::origin`] leads
+//! back.
 //!
 //! Nothing is guessed:
 //!

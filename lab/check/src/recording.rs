@@ -1,8 +1,5 @@
-//! What an importer returns: a history, and what the input says about its workload.
-//!
-//! Most workloads are fully described by a history and its model. Others, such as a Kafka-style
-//! log, are stored as operations of a similar model but have rules of their own, which the module
-//! `assessment` applies.
+//! What an importer returns: a history, and what the input says about its workload, for the module
+//! `assessment`.
 
 use crate::guarantees::log::Log;
 use crate::history::{Call, Datum, History, ModelKind, Time};

@@ -152,7 +152,7 @@ fn level_verdict(recording: &Recording, level: Level, budget: &Budget<'_>) -> Op
         return Some(verdict);
     }
     let assessment = Assessment::of(recording, budget);
-    // A *finding* is the assessment's verdict on one level. A level may hold without having one,
+    // A finding is the assessment's verdict on one level. A level may hold without having one,
     // because a stronger level implies it. In all other cases the finding is needed, for its
     // evidence or for the reason why the verdict is unknown.
     if assessment.decided(Requirement::Level(level)) == Some(true) {

@@ -15,8 +15,7 @@ use crate::history::{Key, ModelKind, Warning, is_transactional};
 /// A consistency level. The variants are ordered from strong to weak, so a smaller level is listed
 /// earlier. Not every level implies all later ones: see [`Level::implies`].
 ///
-/// An operation *causally precedes* another if a chain of sessions and of reads of written values
-/// leads from the first to the second.
+/// [`causal`](crate::causal) defines the causal order.
 ///
 /// Transactions are judged by [`Level::TRANSACTIONS`]. Three of those are also levels of single
 /// operations: linearizable, sequential and causal. Of the levels of transactions, only these three
@@ -24,8 +23,7 @@ use crate::history::{Key, ModelKind, Warning, is_transactional};
 /// (2000), and Elle, which is Jepsen's checker for transactions.
 ///
 /// The levels of transactions use Adya's terms, and his names such as PL-2 and PL-3:
-/// - A transaction has a *dependency* on another if it read or overwrote the other's write, and an
-///   *anti-dependency* if it overwrote a value that the other had read.
+/// - [`transactions`](crate::transactions) defines dependencies and anti-dependencies.
 /// - An *item* is a key. A *predicate* selects items by a condition, as a `WHERE` clause does.
 ///   Transactions here name the items that they access, so there are no predicates.
 /// - *G0* is a cycle of overwrites. *G1* is a read of an aborted or intermediate write, or a cycle
@@ -439,10 +437,8 @@ pub struct Report {
 /// How many keys a report lists; the rest are judged, but only the worst are listed.
 pub const KEYS_LISTED_MAX: usize = 100;
 
-/// How outdated the values were that reads returned. The *age* of a read is the time from the
-/// moment at which its value was certainly overwritten to its invocation, in the history's unit of
-/// time. If the write that replaced a value completes at 30, a read of that value that begins at 45
-/// has the age 15.
+/// How outdated the values were that reads returned. [`eventual`](crate::eventual) defines the age
+/// of a read. It is in the history's unit of time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Staleness {
     /// The number of reads whose value may have been current at some moment of the read.

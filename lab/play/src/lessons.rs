@@ -184,8 +184,8 @@ mod tests {
             assert_eq!(last.hash, format!("{hash:016x}"), "{}", story.name);
 
             for effect in played.frames.iter().flat_map(|frame| &frame.explanation.effects) {
-                // A *subject* is the key of an explanation. Sending a message has none, because the
-                // message is explained when it arrives.
+                // Sending a message has no subject, because the message is explained when it
+                // arrives.
                 let Some(subject) = subject(effect) else { continue };
                 let needs_reason = !reports.contains(&subject.as_str());
                 if needs_reason && WHYS.of(protocol.name, &subject).is_none() {

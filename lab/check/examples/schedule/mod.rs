@@ -6,10 +6,6 @@
 //! overlap, so the checker has to find their order. But an order always exists, because every
 //! interval contains its effect time: the history is linearizable by construction.
 
-mod dice;
-
-pub(crate) use dice::Dice;
-
 /// The number of processes. Each runs one operation at a time.
 const PROCESSES: usize = 20;
 
@@ -22,6 +18,11 @@ const EFFECT_SPACING: u64 = 2;
 /// An operation starts less than this long before its effect, and ends less than this long after
 /// it. A larger number makes more operations overlap, and the history harder to check.
 const SPREAD: u64 = 16;
+
+/// The effect time of the operation with this index, counted from 0.
+pub(crate) fn effect_time(index: u64) -> u64 {
+    FIRST_EFFECT_TIME + EFFECT_SPACING * index
+}
 
 /// Who runs an operation, and when.
 pub(crate) struct Interval {
@@ -38,20 +39,20 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    /// Draws the interval of the operation that takes effect as number `index`, counted from 0.
-    /// Call it for each index in turn.
-    pub(crate) fn draw(&mut self, dice: &mut Dice, index: u64) -> Interval {
-        let effect_time = FIRST_EFFECT_TIME + EFFECT_SPACING * index;
+    /// Draws the interval of the operation that takes effect as number `index`.
+    /// Call it for each index in turn. `below` returns a random number below its argument.
+    pub(crate) fn draw(&mut self, index: u64, mut below: impl FnMut(u64) -> u64) -> Interval {
+        let effect_time = effect_time(index);
         // This loop ends: fewer than `SPREAD / EFFECT_SPACING` earlier operations can still be
         // running, and there are more processes than that.
-        let mut process = dice.below(PROCESSES as u64) as usize;
+        let mut process = below(PROCESSES as u64) as usize;
         while self.busy_until[process] >= effect_time {
             process = (process + 1) % PROCESSES;
         }
         // The operations of one process must not overlap.
         let earliest_start = self.busy_until[process] + 1;
-        let start = earliest_start.max(effect_time.saturating_sub(dice.below(SPREAD)));
-        let end = effect_time + dice.below(SPREAD);
+        let start = earliest_start.max(effect_time.saturating_sub(below(SPREAD)));
+        let end = effect_time + below(SPREAD);
         self.busy_until[process] = end;
         Interval { process, start, end }
     }

@@ -1,11 +1,10 @@
 //! The three causal levels by their definitions (Bouajjani, Enea, Guerraoui and Hamza, POPL'17,
 //! section 3), for the brute-force checker in the parent module.
 //!
-//! Each definition asks for some *causal order* in which the *past* of each read, the operations
-//! that precede it, explains its result. A causal order must contain program order and the edges
-//! from each write to its reads. Only the smallest such order is tried, the transitive closure of
-//! the two. A larger one cannot help: it only adds writes that a read must not miss, and
-//! constraints on their order.
+//! Each definition asks for some causal order in which the past of each read explains its result. A
+//! causal order must contain program order and the edges from each write to its reads. Only the
+//! smallest such order is tried, the transitive closure of the two. A larger one cannot help: it
+//! only adds writes that a read must not miss, and constraints on their order.
 //!
 //! Written values must be unique, and no operation may have an unknown outcome.
 

@@ -75,7 +75,7 @@ pub fn last_reads_agree(history: &History) -> Option<bool> {
 }
 
 /// Eventual consistency: every value that was read was written, and the processes' last reads of a
-/// key agree. Only reads *at rest* count, which began after all writes of their key had completed.
+/// key agree. Only reads at rest count.
 fn is_eventual(history: &History, all: &[RegisterOperation]) -> bool {
     // A compare-and-set of unknown outcome may expect a value that was never written, and simply
     // not have happened. `settle_unknown` drops it, unless its own value was read.

@@ -1,11 +1,7 @@
 //! The four session guarantees (Terry et al., PDIS 1994), as `causal::session` defines them for
 //! histories, for the brute-force checker in the parent module.
 //!
-//! Each guarantee names writes that a read must not miss. The read violates it if such a write is
-//! *newer* than the read's source. A write is newer if the reading process can tell, from program
-//! order and its own reads, that it came after the source. For example, a process writes 1 and then
-//! 2, and then reads 1: its own write of 2 is newer, so it does not read its writes. Every
-//! condition is evaluated by scanning the operations.
+//! Every condition is evaluated by scanning the operations.
 //!
 //! A process has *seen* a write if it has read that write, or a later write of the same writer.
 
@@ -34,7 +30,7 @@ pub(super) fn holds(history: &History, all: &[RegisterOperation], level: Level) 
         _ => match CausalOrder::of(history, all) {
             Some(causal) => reads.any(|read| read.misses_causal_write(&causal)),
             // Causality has a cycle. To leave a process again, a cycle must lead from a read to a
-            // later write of that process. Only *writes follow reads* is about that order.
+            // later write of that process. Only writes follow reads is about that order.
             None => true,
         },
     };

@@ -16,8 +16,6 @@
 //! five. As in AWDIT (Møldrup and Pavlogiannis, 2025), only the last write of each session before a
 //! read matters, because program order covers the earlier ones. That takes `O(n k)` clock lookups
 //! for n operations of k sessions, and at most as many conflict edges.
-//!
-//! A pattern is reported as a cycle of edges.
 
 use crate::causal::analysis::Analysis;
 use crate::causal::clocks::Clocks;

@@ -39,7 +39,7 @@ pub(super) fn violations(analysis: &Analysis) -> SessionViolations {
     let reads_from = analysis.reads_from;
     let mut violations = SessionViolations::default();
     // To leave a process again, a causal cycle must lead from a read to a later write of that
-    // process. Only *writes follow reads* is about that order.
+    // process. Only writes follow reads is about that order.
     if let Err(placed) = &analysis.causal {
         violations.insert(Level::WritesFollowReads, cyclic_causality(reads_from, placed));
     }

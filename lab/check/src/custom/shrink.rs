@@ -16,8 +16,8 @@
 //! the write: without it, the read would meet the initial state, which it cannot meet in the whole
 //! history.
 //!
-//! A *probe* is a search that records the states that the accused operation meets. Each *trial* of
-//! a smaller history is a probe; two limits bound its steps, and the work of all trials. Before the
+//! A *probe* is a search that records the states that the accused operation meets. Each trial of a
+//! smaller history is a probe; two limits bound its steps, and the work of all trials. Before the
 //! trials, the beginning of the history is replaced by the state that it leads to.
 
 use std::sync::{Mutex, PoisonError};

@@ -1,7 +1,7 @@
 //! Explains why a level fails: finds a small violating part of the history, and describes it.
 //!
 //! An explanation has a *headline*, which is one sentence; the *cited* operations, which prove the
-//! violation; and the *edges* of the contradiction, each of which puts one operation before
+//! violation; and the *steps* of the contradiction, each of which puts one operation before
 //! another. A checker supplies *suspects*: a few operations that take part in a contradiction. A
 //! *pattern* is a common way to be wrong that has a sentence of its own, such as a stale read. A
 //! *trial* is a check of what remains after a removal. This file lays them out as text. The other
@@ -122,14 +122,14 @@ pub fn in_brief(history: &History, report: &Report) -> String {
     }
 }
 
-/// The edges of a contradiction in the order in which to show them: the cycle, then its reasons.
+/// The steps of a contradiction in the order in which to show them: the cycle, then its reasons.
 ///
-/// Some edges are facts ("the write of 2 had completed before the read was called"). Others are
+/// Some steps are facts ("the write of 2 had completed before the read was called"). Others are
 /// *inferred* from a reply ("but p read 1, as if the write of 2 came after that"), and are easier
-/// to follow after the facts that they contradict. The edges form a cycle, which can start
-/// anywhere, so an inferred first edge is moved to the end.
+/// to follow after the facts that they contradict. The steps form a cycle, which can start
+/// anywhere, so an inferred first step is moved to the end.
 ///
-/// Only one edge is moved, even if the second is inferred too. If all edges are inferred, no fact
+/// Only one step is moved, even if the second is inferred too. If all steps are inferred, no fact
 /// could come first, and the order stays.
 pub(crate) fn in_reading_order(evidence: &Evidence) -> Vec<Edge> {
     let (mut steps, reasons) = evidence.cycle_and_reasons();

@@ -8,9 +8,8 @@
 //! violation is explained.
 //!
 //! A piece proves that the whole history violates only if no removal can create a violation. For
-//! example, a correct read would look wrong without its write. For registers, `needed_writes` says
-//! which writes must stay. For other models, `units` groups the operations into *units* that are
-//! safe to remove, such as all operations on one element of a queue.
+//! registers, `needed_writes` says which writes must stay. For other models, `units` groups the
+//! operations into units that are safe to remove.
 
 use crate::budget::Budget;
 use crate::history::{Call, History, ModelKind, NEVER, Operation, Outcome, Reply, Time};

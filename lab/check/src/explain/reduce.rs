@@ -57,7 +57,7 @@ pub(crate) fn remove_chunks<T>(
 
 /// Works like [`remove_chunks`], but retries single items until none can be removed. An item that
 /// had to stay in one sweep may become removable once a later item is gone.
-pub(super) fn minimize<T>(
+pub(crate) fn minimize<T>(
     list: &mut Vec<T>,
     mut try_remove: impl FnMut(&mut Vec<T>, Range<usize>) -> bool,
 ) {

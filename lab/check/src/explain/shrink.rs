@@ -6,9 +6,9 @@
 //! violating part proves that the whole violates. For example, if q reads x=2 and then the older
 //! x=1, only the two writes and the two reads remain.
 //!
-//! Shrinking starts from the operations of the bad pattern that the checker found. It removes
-//! chunks of halving size, until no single operation can be removed (delta debugging: Zeller and
-//! Hildebrandt, 2002). The cost is bounded by a limit on the operations of all trials together.
+//! Shrinking starts from the operations of the bad pattern that the checker found. `reduce` then
+//! removes operations, until no single one can be removed. The cost is bounded by a limit on the
+//! operations of all trials together.
 
 use super::reduce::{WorkLimit, minimize, without};
 use crate::budget::Budget;

@@ -75,7 +75,7 @@ fn mentions(reason: &str, who: &str) -> bool {
     reason.match_indices(who).any(|(at, _)| !reason[at + who.len()..].starts_with(continues_name))
 }
 
-/// Builds a sentence from the cited operations and the edges of the evidence. Returns `None` if
+/// Builds a sentence from the cited operations and the steps of the evidence. Returns `None` if
 /// they have no known shape.
 fn from_operations(history: &History, level: Level, evidence: &Evidence) -> Option<String> {
     let cited = &evidence.operations[..];

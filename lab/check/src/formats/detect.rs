@@ -3,10 +3,7 @@
 //! The head may end in the middle of a value, so it is searched as text and not parsed. A wrong
 //! guess can be overridden with `--format`. The formats are listed in [`super`].
 //!
-//! Two values of `Format` cover several notations, for the reason given there. `Cases` stands for
-//! small whole histories, either as JSON objects with `ops` or in textbook notation (`P1: w(x,1)`).
-//! `Dbcop` stands for transactions without times, in dbcop's JSON, dbcop's text or Plume's text.
-//! The reader tells the notations apart later.
+//! The reader tells the notations of one `Format` apart later.
 
 use super::encoding::UTF8_BOM;
 use super::error::{ImportError, Place, found};

@@ -322,10 +322,9 @@ impl Interpretation {
         Ok(accesses)
     }
 
-    /// The *stamped* value of a register's write or compare-and-set: the value in its completion,
-    /// if that differs from the value in its call. For example, the call writes `"red"`, and the
-    /// store adds a version: `{:text "red", :revision 7}`. Reads may then return that value, so
-    /// `super::stamped` needs it to match them with the write. `None` if there is no such value.
+    /// The [stamped](super::stamped) value of a register's write or compare-and-set: the value in
+    /// its completion, if that differs from the value in its call. `None` if there is no such
+    /// value.
     pub(super) fn stamped_value(
         &self,
         builder: &mut Builder,

@@ -132,8 +132,8 @@ fn assignment_call(builder: &mut Builder, raw: RawValue) -> Result<Call, Expecte
     Ok(Call::Txn(accesses.into()))
 }
 
-/// Converts a completion to a *corrected call*, which replaces the call of the invocation, and a
-/// reply. The corrected call has the messages that were sent, and the reply has the records.
+/// Converts a completion to a corrected call and a reply. The corrected call has the messages that
+/// were sent, and the reply has the records.
 ///
 /// The correction is for formats with one value for a whole operation, such as our JSON lines.
 /// There, the function `call` gets the completed step `[:send key [offset message]]`, and takes the

@@ -185,7 +185,7 @@ fn declared_initial(parser: &Parser<'_>, assumed: &Datum) -> Result<Option<Datum
     Ok(Some(initial.value.clone()))
 }
 
-/// A warning for a line such as `H: w1(x,1) r2(x,0)`, whose operations have the *indexes* 1 and 2.
+/// A warning for a line such as `H: w1(x,1) r2(x,0)`, whose operations have the indexes 1 and 2.
 /// They are taken to number the operations of the process `H`. But the author may have meant two
 /// processes in a history called `H`, and the verdict can depend on that.
 fn mixed_indexes(entries: &[Entry<'_>]) -> Option<Warning> {

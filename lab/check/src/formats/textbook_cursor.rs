@@ -219,7 +219,7 @@ pub(super) fn leading(text: &str, is_wanted: impl Fn(char) -> bool) -> &str {
 }
 
 /// Whether a word is a whole operation without brackets: `Wx1`, or `Rxa` for the usual keys x, y
-/// and z. Its *verb* is the first letter: r, w, or the Chinese character for read or write.
+/// and z. Its verb is the first letter: r, w, or the Chinese character for read or write.
 ///
 /// The key is one letter, so that words such as `Read1` or `Wait5` are not taken for operations.
 pub(super) fn is_compact_operation(word: &str) -> bool {

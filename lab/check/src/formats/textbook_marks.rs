@@ -1,5 +1,5 @@
 //! Replaces the punctuation of East Asian keyboards, word processors and typeset pages with its
-//! *plain* form, which is ASCII where that exists.
+//! plain form, which is ASCII where that exists.
 //!
 //! People paste exercises in textbook notation from slides and PDF files, or type them with a
 //! Chinese keyboard. `Ｐ₁：ｗ（ｘ，１）` becomes `P1:w(x,1)` here, so that the parser in

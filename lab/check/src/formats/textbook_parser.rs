@@ -12,8 +12,8 @@
 //! *heading*, and applies to the lines below it. Filler may stand between the parts. Any other text
 //! is an error, since it may be a mistyped operation.
 //!
-//! An operation may have an *index*, the `1` of `w1(x,1)`, which names its process if no label
-//! does. A *compact* operation is a single word, such as `Wx1`.
+//! An operation may have an index, which names its process if no label does. A *compact* operation
+//! is a single word, such as `Wx1`.
 
 use super::textbook_cursor::{Cursor, is_compact_operation};
 use super::textbook_operation::{ReadOrWrite, skip_acknowledgement};

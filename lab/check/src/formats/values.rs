@@ -30,7 +30,7 @@ pub(super) fn parse(
     let is_on_log = match function {
         Function::Send => true,
         // A `poll` is read as `Dequeue`, because queues use that name too, and `txn` is also used
-        // by databases. Only a value of *steps*, such as `[[:poll {..}]]`, shows that it is a log.
+        // by databases. Only a value of steps, such as `[[:poll {..}]]`, shows that it is a log.
         Function::Dequeue | Function::Txn => logs::is_steps(value),
         _ => false,
     };

@@ -2,8 +2,8 @@
 //! order of operations. An ID generator must never return an ID twice, and an echo service must
 //! return the value that it is sent.
 //!
-//! `Call` has no variants for these workloads. Generating an ID is stored as adding it to a set. An
-//! echo request is stored as a write, whose reply is the value that came back.
+//! `Call` has no variants for these workloads, so generating an ID is stored as adding it to a set.
+//! An echo request is stored as a write, whose reply is the value that came back.
 //!
 //! Evidence is marked as `sufficient` if a history of only its operations would be a violation too.
 //! A missing echo is not marked. Its evidence is one request that did not succeed, and a history of

@@ -268,7 +268,8 @@ mod tests {
         search_part(&history, &all, &Budget::default())
     }
 
-    /// An expiry deletes all keys of its lease at once, permanently, and deletes no other key.
+    /// An expiry deletes all keys of its lease at once, permanently, and deletes no other key. A
+    /// refusal shows that it has happened.
     #[test]
     fn a_lease_may_expire_unrecorded() {
         let holds = |exchanges: &[(&str, &str)]| verdict(exchanges).decided();
@@ -289,5 +290,12 @@ mod tests {
         assert_eq!(holds(&[grant, put, gone, put]), Some(false));
         assert_eq!(holds(&[grant, put, put_b, b_gone, found]), Some(false));
         assert_eq!(holds(&[grant, put, detach, gone]), Some(false));
+        for request in [put.0, r#"{"lease_revoke":{"id":7}}"#] {
+            let refused = (request, r#"{"error":"lease"}"#);
+            assert_eq!(holds(&[grant, refused]), Some(true));
+            assert_eq!(holds(&[grant, put, refused, gone]), Some(true));
+            assert_eq!(holds(&[grant, put, refused, found]), Some(false));
+            assert_eq!(holds(&[grant, refused, put]), Some(false));
+        }
     }
 }

@@ -20,7 +20,7 @@
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use super::append_texts::{self, Get, Piece, Texts, first_piece};
+use super::append_texts::{self, Fragment, Get, Texts, first_fragment};
 use super::blocks::{Member, Placement, Unplaced};
 use crate::history::{Call, History, NEVER, Outcome, Time};
 
@@ -30,7 +30,7 @@ struct Block<'a> {
     put: Option<u32>,
     /// The get with the block's longest text so far.
     longest: Get<'a>,
-    /// The pieces of that text, in order.
+    /// The fragments of that text, in order.
     occurrences: Vec<Occurrence>,
 }
 
@@ -42,7 +42,7 @@ impl<'a> Block<'a> {
     }
 }
 
-/// One piece in the text of a block.
+/// One fragment in the text of a block.
 struct Occurrence {
     /// The put or append that wrote it, once that is known.
     writer: Option<u32>,
@@ -62,9 +62,9 @@ struct OccurrenceId {
 struct Grouping<'a> {
     history: &'a History,
     /// The distinct texts that were written, each with its puts and appends. An append writes only
-    /// one occurrence, so it leaves its piece's list once that occurrence is found.
-    pieces: Vec<Piece<'a>>,
-    /// For each piece, its occurrences whose writer is not known yet.
+    /// one occurrence, so it leaves its fragment's list once that occurrence is found.
+    fragments: Vec<Fragment<'a>>,
+    /// For each fragment, its occurrences whose writer is not known yet.
     unassigned: Vec<Vec<OccurrenceId>>,
     /// Block 0 is that of the initial text.
     blocks: Vec<Block<'a>>,
@@ -77,11 +77,11 @@ struct Grouping<'a> {
 
 /// Places the operations `part` of one key in blocks.
 pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplaced> {
-    let Texts { pieces, gets } = append_texts::collect(history, part)?;
+    let Texts { fragments, gets } = append_texts::collect(history, part)?;
     let mut grouping = Grouping {
         history,
-        unassigned: vec![Vec::new(); pieces.len()],
-        pieces,
+        unassigned: vec![Vec::new(); fragments.len()],
+        fragments,
         blocks: vec![Block::new(None)],
         block_of_put: HashMap::default(),
         members: Vec::new(),
@@ -95,7 +95,7 @@ pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplac
     Ok(grouping.place_writes(part))
 }
 
-/// The contradiction if the text of a get cannot be cut into pieces.
+/// The contradiction if the text of a get cannot be cut into fragments.
 fn never_written(get: Get<'_>) -> Unplaced {
     let reason = format!("{:?} was read, which no puts and appends of this key make", get.text);
     Unplaced::impossible(vec![get.operation], reason)
@@ -120,12 +120,12 @@ impl<'a> Grouping<'a> {
         if get.text.is_empty() {
             return Ok(None);
         }
-        let Some(first) = first_piece(&self.pieces, get.text) else {
+        let Some(first) = first_fragment(&self.fragments, get.text) else {
             return Err(never_written(get));
         };
-        let first = &self.pieces[first];
+        let first = &self.fragments[first];
         match first.puts[..] {
-            // The first piece was only ever appended, so no put came before it.
+            // The first fragment was only ever appended, so no put came before it.
             [] => Ok(None),
             // The reply "x" may come from the put of "x", or from an append of "x" to the empty
             // initial text. Only real time can rule out the append.
@@ -145,7 +145,7 @@ impl<'a> Grouping<'a> {
             return false;
         }
         let operations = &self.history.operations;
-        let puts = self.pieces.iter().flat_map(|piece| &piece.puts);
+        let puts = self.fragments.iter().flat_map(|fragment| &fragment.puts);
         // An append that was invoked after some put had completed follows that put. Without any
         // put, every append qualifies.
         let completions = puts.map(|&put| operations[put as usize].completed);
@@ -162,26 +162,27 @@ impl<'a> Grouping<'a> {
             return Err(Unplaced::impossible(vec![block.longest.operation, get.operation], reason));
         };
         while !rest.is_empty() {
-            let Some(piece_index) = first_piece(&self.pieces, rest) else {
+            let Some(fragment_index) = first_fragment(&self.fragments, rest) else {
                 return Err(never_written(get));
             };
-            let piece = &self.pieces[piece_index];
-            rest = &rest[piece.text.len()..];
-            // A block that has a put begins with the put's piece, so that writer is known already.
+            let fragment = &self.fragments[fragment_index];
+            rest = &rest[fragment.text.len()..];
+            // A block that has a put begins with the put's fragment, so that writer is known
+            // already.
             let is_the_put = block.occurrences.is_empty() && block.put.is_some();
             if is_the_put {
                 block.occurrences.push(Occurrence { writer: block.put, seen: NEVER });
                 continue;
             }
-            // Every other occurrence must have been appended. A piece has at least one writer, so
-            // without an append it has a put to cite, and the fallback is never used.
-            if piece.appends.is_empty() {
-                let put = piece.puts.first().copied().unwrap_or(get.operation);
+            // Every other occurrence must have been appended. A fragment has at least one writer,
+            // so without an append it has a put to cite, and the fallback is never used.
+            if fragment.appends.is_empty() {
+                let put = fragment.puts.first().copied().unwrap_or(get.operation);
                 let reason = "a put is shown after other texts, which it should have replaced";
                 return Err(Unplaced::impossible(vec![put, get.operation], reason));
             }
             let id = OccurrenceId { block: number, index: block.occurrences.len() as u32 };
-            self.unassigned[piece_index].push(id);
+            self.unassigned[fragment_index].push(id);
             block.occurrences.push(Occurrence { writer: None, seen: NEVER });
         }
         block.longest = get;
@@ -207,15 +208,15 @@ impl<'a> Grouping<'a> {
             }
         }
         // Each writer that is found narrows the choice for other occurrences, so repeat.
-        let mut pending: Vec<usize> = (0..self.pieces.len()).collect();
+        let mut pending: Vec<usize> = (0..self.fragments.len()).collect();
         loop {
-            pending.retain(|&piece| !self.unassigned[piece].is_empty());
+            pending.retain(|&fragment| !self.unassigned[fragment].is_empty());
             if pending.is_empty() {
                 return Ok(());
             }
             let mut assigned = 0;
-            for &piece in &pending {
-                assigned += self.assign_certain_writers(piece)?;
+            for &fragment in &pending {
+                assigned += self.assign_certain_writers(fragment)?;
             }
             // A round without progress would repeat for ever: real time leaves a choice.
             if assigned == 0 {
@@ -225,28 +226,28 @@ impl<'a> Grouping<'a> {
         }
     }
 
-    /// Assigns a writer to each occurrence of a piece that only one append can have written.
+    /// Assigns a writer to each occurrence of a fragment that only one append can have written.
     /// Returns the number of these occurrences.
-    fn assign_certain_writers(&mut self, piece: usize) -> Result<usize, Unplaced> {
+    fn assign_certain_writers(&mut self, fragment: usize) -> Result<usize, Unplaced> {
         let mut assigned = 0;
         let mut next = 0;
-        while let Some(&id) = self.unassigned[piece].get(next) {
-            let Some(append) = self.only_writer(piece, id)? else {
+        while let Some(&id) = self.unassigned[fragment].get(next) {
+            let Some(append) = self.only_writer(fragment, id)? else {
                 next += 1;
                 continue;
             };
             self.blocks[id.block as usize].occurrences[id.index as usize].writer = Some(append);
-            self.pieces[piece].appends.retain(|&other| other != append);
+            self.fragments[fragment].appends.retain(|&other| other != append);
             // This moves another occurrence to the index `next`, so `next` does not advance.
-            self.unassigned[piece].swap_remove(next);
+            self.unassigned[fragment].swap_remove(next);
             assigned += 1;
         }
         Ok(assigned)
     }
 
-    /// The one unused append that real time allows as the writer of an occurrence of `piece`.
+    /// The one unused append that real time allows as the writer of an occurrence of `fragment`.
     /// Returns `None` if it allows several, and a contradiction if it allows none.
-    fn only_writer(&self, piece: usize, id: OccurrenceId) -> Result<Option<u32>, Unplaced> {
+    fn only_writer(&self, fragment: usize, id: OccurrenceId) -> Result<Option<u32>, Unplaced> {
         let operations = &self.history.operations;
         let block = &self.blocks[id.block as usize];
         let earlier = &block.occurrences[..id.index as usize];
@@ -259,7 +260,7 @@ impl<'a> Grouping<'a> {
         // completed.
         let not_after = block.occurrences[id.index as usize].seen;
 
-        let appends = &self.pieces[piece].appends;
+        let appends = &self.fragments[fragment].appends;
         let mut possible = appends.iter().copied().filter(|&append| {
             let append = &operations[append as usize];
             append.invoked <= not_after && append.completed >= not_before

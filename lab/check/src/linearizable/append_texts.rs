@@ -11,7 +11,7 @@ use crate::history::{Call, Datum, History, Outcome, Reply, Value};
 use crate::sort;
 
 /// A text that was written, with the positions in the history of the operations that wrote it.
-pub(super) struct Piece<'a> {
+pub(super) struct Fragment<'a> {
     pub(super) text: &'a str,
     pub(super) puts: Vec<u32>,
     pub(super) appends: Vec<u32>,
@@ -28,7 +28,7 @@ pub(super) struct Get<'a> {
 /// The texts of one key.
 pub(super) struct Texts<'a> {
     /// Sorted by text. None is empty, and none is a prefix of another.
-    pub(super) pieces: Vec<Piece<'a>>,
+    pub(super) fragments: Vec<Fragment<'a>>,
     /// Sorted by the length of the text, shortest first. Between two puts the text only grows, so
     /// this is the order in which the gets saw it. `append` relies on that: it demands that each
     /// get extends the previous get of the same put, as "xba" extends "xb". In the opposite order,
@@ -38,7 +38,7 @@ pub(super) struct Texts<'a> {
 
 /// Collects the texts of the operations `part`, or returns the reason why `append` does not apply.
 pub(super) fn collect<'a>(history: &'a History, part: &[u32]) -> Result<Texts<'a>, Unplaced> {
-    // No operation wrote the initial text, so it is no piece, and could not be cut from a reply.
+    // No operation wrote the initial text, so it is no fragment, and could not be cut from a reply.
     if text_of(history, history.initial) != Some("") {
         return Err(Unplaced::Declined("the initial text is not empty"));
     }
@@ -56,53 +56,55 @@ pub(super) fn collect<'a>(history: &'a History, part: &[u32]) -> Result<Texts<'a
             (Call::Read, _) => {}
             // A write of unknown outcome counts too, because a get may show its text.
             (Call::Write(value) | Call::Append(value), _) => match text_of(history, *value) {
-                // An empty piece would leave no trace in a reply, so its place could not be found.
+                // An empty fragment would leave no trace in a reply, so its place could not be
+                // found.
                 Some(text) if !text.is_empty() => writes.push((text, i)),
                 _ => return Err(Unplaced::Declined("not all values are texts, or one is empty")),
             },
             _ => return Err(Unplaced::Declined("not only gets, puts and appends")),
         }
     }
-    let pieces = group_into_pieces(history, writes)?;
+    let fragments = group_into_fragments(history, writes)?;
     // `append` rebuilds each text from its shortest get to its longest; see `Texts::gets`.
     sort::by_key(&mut gets, |get| get.text.len() as i64);
-    Ok(Texts { pieces, gets })
+    Ok(Texts { fragments, gets })
 }
 
 /// Groups the puts and appends by their text.
-fn group_into_pieces<'a>(
+fn group_into_fragments<'a>(
     history: &History,
     mut writes: Vec<(&'a str, u32)>,
-) -> Result<Vec<Piece<'a>>, Unplaced> {
+) -> Result<Vec<Fragment<'a>>, Unplaced> {
     writes.sort_unstable();
-    let mut pieces: Vec<Piece<'a>> = Vec::new();
+    let mut fragments: Vec<Fragment<'a>> = Vec::new();
     for same_text in writes.chunk_by(|one, next| one.0 == next.0) {
         let (text, _) = same_text[0];
         // In sorted order, the texts that begin with some prefix directly follow that prefix, as in
         // "a", "ab", "ac", "b". So it is enough to compare neighbours.
-        if pieces.last().is_some_and(|previous| text.starts_with(previous.text)) {
+        if fragments.last().is_some_and(|previous| text.starts_with(previous.text)) {
             return Err(Unplaced::Declined("one text is a prefix of another"));
         }
-        let mut piece = Piece { text, puts: Vec::new(), appends: Vec::new() };
+        let mut fragment = Fragment { text, puts: Vec::new(), appends: Vec::new() };
         for &(_, write) in same_text {
             match history.operations[write as usize].call {
-                Call::Write(_) => piece.puts.push(write),
+                Call::Write(_) => fragment.puts.push(write),
                 // `collect` passes only puts and appends.
-                _ => piece.appends.push(write),
+                _ => fragment.appends.push(write),
             }
         }
-        pieces.push(piece);
+        fragments.push(fragment);
     }
-    Ok(pieces)
+    Ok(fragments)
 }
 
-/// The index of the piece with which `text` begins, if there is one. `pieces` is `Texts::pieces`.
-pub(super) fn first_piece(pieces: &[Piece<'_>], text: &str) -> Option<usize> {
-    // A prefix of `text` sorts at or before `text`. Any piece between the two would begin with that
-    // prefix too, and no piece is a prefix of another. So only the last piece at or before `text`
-    // can match. If all pieces sort after `text`, none does.
-    let index = pieces.partition_point(|piece| piece.text <= text).checked_sub(1)?;
-    if text.starts_with(pieces[index].text) { Some(index) } else { None }
+/// The index of the fragment with which `text` begins, if there is one. `fragments` is
+/// `Texts::fragments`.
+pub(super) fn first_fragment(fragments: &[Fragment<'_>], text: &str) -> Option<usize> {
+    // A prefix of `text` sorts at or before `text`. Any fragment between the two would begin with
+    // that prefix too, and no fragment is a prefix of another. So only the last fragment at or
+    // before `text` can match. If all fragments sort after `text`, none does.
+    let index = fragments.partition_point(|fragment| fragment.text <= text).checked_sub(1)?;
+    if text.starts_with(fragments[index].text) { Some(index) } else { None }
 }
 
 /// A value as a text. Nil, the value of a key that was never written, is the empty text.

@@ -1,10 +1,9 @@
 //! Narrows down what can have created a revision of etcd's store that no reply claims.
 //!
-//! If two puts are answered with the revisions 4 and 6, and no reply claims 5, then revision 5 is a
-//! gap. Its *candidates* are the operations of unknown outcome, and the expiries of leases, which
-//! delete the keys that are attached to the lease. [`revisions`](super::revisions) replays the
-//! store in order of revision, and backtracks over the candidates. So each candidate that is ruled
-//! out here saves a whole branch.
+//! The *candidates* for a gap are the operations of unknown outcome, and the expiries of leases,
+//! which delete the keys that are attached to the lease. [`revisions`](super::revisions) replays
+//! the store in order of revision, and backtracks over the candidates. So each candidate that is
+//! ruled out here saves a whole branch.
 //!
 //! Later replies and watch events may show what changed in a gap. For example, a read returns key
 //! "a" with value 1, last modified at revision 5. Only a put of 1 to "a" can then fill gap 5.

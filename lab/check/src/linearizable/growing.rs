@@ -83,8 +83,8 @@ pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplac
     Ok(Placement { members, blocks: 1 })
 }
 
-/// Finds the added elements and the reads. If this algorithm does not apply, it *declines* with the
-/// reason, and a slower algorithm decides.
+/// Finds the added elements and the reads. If this algorithm does not apply, it declines with the
+/// reason.
 fn collect<'a>(history: &'a History, part: &[u32]) -> Result<(Elements, Vec<Read<'a>>), Unplaced> {
     let mut elements = Elements::default();
     let mut reads = Vec::new();

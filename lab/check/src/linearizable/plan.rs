@@ -23,9 +23,8 @@ use crate::verdict::Limit;
 /// stays open for ever. With more, the search gives up at once, and reports the memory limit.
 pub const OPEN_MAX: usize = 1024;
 
-/// With more entries than this the search does not look ahead. The *look-ahead* abandons an order
-/// as soon as the next read has become impossible. To know that, it may examine every change for
-/// every read, which in a long history would cost more than it saves.
+/// With more entries than this the search does not look ahead. The look-ahead may examine every
+/// change for every read, which in a long history would cost more than it saves.
 const LOOK_AHEAD_ENTRIES_MAX: usize = 20_000;
 
 /// Stands for no stage. It is greater than every stage.

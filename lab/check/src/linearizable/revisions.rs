@@ -99,8 +99,7 @@ fn replay(
     budget: &Budget<'_>,
 ) -> Verdict {
     let clues = Clues::new(history, ranking, trusted);
-    // The *origin* is the state of the store when the history began. It must be inferred from the
-    // replies, and they may allow two.
+    // The origin must be inferred from the replies, and they may allow two.
     let from = |origin| Replay::new(history, ranking, &clues, binds, watching).run(origin, budget);
     let origin = origin(history);
     let verdict = from(origin);
@@ -125,8 +124,8 @@ fn replay(
 /// A deletion whose reply lacks its count needs no earlier origin. The contents at 7 are unknown,
 /// so the replay can assume that the deletion found no key, and created no revision.
 fn earlier_origin(history: &History, ranking: &Ranking, origin: Origin) -> Option<Origin> {
-    // A *fresh* store is new and empty, and has no earlier revision. Any other store began the
-    // history at the revision `first`, with unknown contents.
+    // A fresh store has no earlier revision. Any other store began the history at the revision
+    // `first`, with unknown contents.
     let Origin::Unknown(first) = origin else { return None };
     // A transaction is *open* here if its reply leaves open whether it changed the store.
     let is_open_transaction = |ranked: &Ranked| {

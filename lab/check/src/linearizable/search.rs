@@ -29,10 +29,8 @@
 //! 4. An operation of unknown outcome that only reads is never placed. It changes no state, and has
 //!    no reply to explain.
 //!
-//! The search also *looks ahead* to the next read to complete. A *reset* is an operation that can
-//! make that read's reply possible again, such as a write of the value that it returned
-//! ([`Model::resets_to`]). A state is a dead end if it cannot lead to the reply without a reset
-//! ([`Model::can_lead_to`]), and every reset is placed already.
+//! The search also *looks ahead* to the next read to complete. A state is a dead end if it cannot
+//! lead to the reply without a reset ([`Model::can_lead_to`]), and every reset is placed already.
 //!
 //! The time is exponential in the number of operations that are open at once. If that number is
 //! fixed, the time is linear in the length of the history.

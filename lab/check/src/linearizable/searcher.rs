@@ -63,8 +63,7 @@ pub(super) struct Searcher<'a, const W: usize> {
     pub(super) visited: Visited<Configuration<W>>,
     /// The configurations that any thread has visited, if the search is parallel.
     shared_visited: Option<&'a SharedVisited<Configuration<W>>>,
-    /// A cache of [`StateSpace::resets`], by read. A read's *resets* are the entries that can make
-    /// its reply possible again, such as the writes of the value that it returned.
+    /// A cache of [`StateSpace::resets`], by read.
     resets: HashMap<u32, Vec<u32>, FixedState>,
     /// The entries placed on the way to the current configuration.
     pub(super) order: Vec<u32>,

@@ -13,17 +13,17 @@ pub struct KeyValue<'a> {
     pub history: &'a History,
 }
 
+/// A value as a text: nil is empty, and a number or a flag is spelled out.
+pub(super) fn text(history: &History, value: Value) -> String {
+    match history.value(value) {
+        Datum::Nil => String::new(),
+        other => other.to_string(),
+    }
+}
+
 // `starts_with` and `equals` do not call `text`, which allocates. They run at almost every step of
 // the search for an order of the operations.
 impl KeyValue<'_> {
-    /// A value as a text: nil is empty, and a number or a flag is spelled out.
-    fn text(&self, value: Value) -> String {
-        match self.history.value(value) {
-            Datum::Nil => String::new(),
-            other => other.to_string(),
-        }
-    }
-
     fn starts_with(&self, value: Value, prefix: &str) -> bool {
         match self.history.value(value) {
             Datum::Nil => prefix.is_empty(),
@@ -47,7 +47,7 @@ impl Model for KeyValue<'_> {
     type State = Box<str>;
 
     fn initial(&self) -> Box<str> {
-        self.text(self.history.initial).into()
+        text(self.history, self.history.initial).into()
     }
 
     fn step(&self, state: &Box<str>, call: &Call, reply: Option<&Reply>) -> Option<Box<str>> {
@@ -55,13 +55,15 @@ impl Model for KeyValue<'_> {
             (Call::Read, Some(Reply::Value(read))) if !self.equals(*read, state) => None,
             // The read returned the current text, or its result was not recorded.
             (Call::Read, _) => Some(state.clone()),
-            (Call::Write(value), _) => Some(self.text(*value).into()),
-            (Call::Append(value), _) => Some((state.to_string() + &self.text(*value)).into()),
+            (Call::Write(value), _) => Some(text(self.history, *value).into()),
+            (Call::Append(value), _) => {
+                Some((state.to_string() + &text(self.history, *value)).into())
+            }
             (Call::Delete, _) => Some("".into()),
             // The comparison holds, so the reply "false" is wrong.
             (Call::Cas { expected, new }, _) if self.equals(*expected, state) => match reply {
                 Some(Reply::Flag(false)) => None,
-                _ => Some(self.text(*new).into()),
+                _ => Some(text(self.history, *new).into()),
             },
             // The comparison fails, so the text stays. The reply must be "false" or unknown.
             (Call::Cas { .. }, None | Some(Reply::Flag(false))) => Some(state.clone()),
@@ -83,7 +85,7 @@ impl Model for KeyValue<'_> {
     fn resets_to(&self, call: &Call, _: &Call, reply: &Reply) -> bool {
         match (call, reply) {
             (Call::Write(value) | Call::Cas { new: value, .. }, Reply::Value(read)) => {
-                self.starts_with(*read, &self.text(*value))
+                self.starts_with(*read, &text(self.history, *value))
             }
             (Call::Read | Call::Append(_), _) => false,
             // A deletion leaves the empty text, which is a prefix of every text. For any other call

@@ -119,7 +119,7 @@ pub trait Model: Sync {
         true
     }
 
-    /// Whether `call` is a *reset* for `read`: it can make `reply` reachable from a state for which
+    /// Whether `call` is a reset for `read`: it can make `reply` reachable from a state for which
     /// [`Model::can_lead_to`] is false. For example, a write of "b" is a reset for a read of "bc".
     ///
     /// Here too, `true` is always safe.

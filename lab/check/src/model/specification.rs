@@ -8,8 +8,10 @@
 //! Three replies cannot be computed, and are taken from the history if they are allowed: the
 //! element that leaves an unordered queue, a fencing token, and the first read of a bank.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 
+use super::kv::text;
 use super::priority::Priority;
 use super::stack::sorted;
 use crate::explain::words;
@@ -30,8 +32,7 @@ enum Object<'a> {
     Queue(VecDeque<Value>),
     /// The top element is last.
     Stack(Vec<Value>),
-    /// The least element is first. The position of its insertion keeps equal elements apart.
-    PriorityQueue(BTreeMap<(Priority<'a>, u32), Value>),
+    PriorityQueue(BinaryHeap<Reverse<(Priority<'a>, Value)>>),
     /// How often each element is inside, and the number of dequeues of unknown outcome. Those have
     /// taken elements, but only a later reply shows which.
     Bag(BTreeMap<Value, usize>, usize),
@@ -91,7 +92,7 @@ impl<'a> Object<'a> {
             },
             ModelKind::Queue => Object::Queue(VecDeque::new()),
             ModelKind::Stack => Object::Stack(Vec::new()),
-            ModelKind::PriorityQueue => Object::PriorityQueue(BTreeMap::new()),
+            ModelKind::PriorityQueue => Object::PriorityQueue(BinaryHeap::new()),
             ModelKind::Bag => Object::Bag(BTreeMap::new(), 0),
             ModelKind::Mutex => Object::Mutex(false, i64::MIN),
             ModelKind::ListAppend | ModelKind::TxnRegister => {
@@ -192,18 +193,20 @@ impl<'a> Object<'a> {
             (Object::Stack(stack), Call::Dequeue) => next(stack.pop()),
 
             (Object::PriorityQueue(queue), Call::Enqueue(element)) => {
-                queue.insert((Priority::of(history.value(*element)), position), *element);
+                queue.push(Reverse((Priority::of(history.value(*element)), *element)));
                 Answer::Done
             }
             (Object::PriorityQueue(queue), Call::Read) if wants_all => {
-                members(queue.values().copied())
+                members(queue.iter().map(|Reverse((_, element))| *element))
             }
             (Object::PriorityQueue(queue), Call::Dequeue) if wants_all => {
-                members(std::mem::take(queue).into_values())
+                members(queue.drain().map(|Reverse((_, element))| element))
             }
-            (Object::PriorityQueue(queue), Call::Read) => next(queue.values().next().copied()),
+            (Object::PriorityQueue(queue), Call::Read) => {
+                next(queue.peek().map(|Reverse((_, element))| *element))
+            }
             (Object::PriorityQueue(queue), Call::Dequeue) => {
-                next(queue.pop_first().map(|(_, element)| element))
+                next(queue.pop().map(|Reverse((_, element))| element))
             }
 
             (Object::Bag(inside, _), Call::Enqueue(element)) => {
@@ -372,14 +375,6 @@ fn compare(history: &History, operation: &Operation, answer: Answer) -> Result<(
         _ => return Err(Objection::Undefined),
     };
     if is_same { Ok(()) } else { Err(Objection::Differs) }
-}
-
-/// A value of the model `kv`, in which nil is the empty text.
-fn text(history: &History, value: Value) -> String {
-    match history.value(value) {
-        Datum::Nil => String::new(),
-        other => other.to_string(),
-    }
 }
 
 fn members(elements: impl Iterator<Item = Value>) -> Answer {

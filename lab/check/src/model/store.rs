@@ -1,9 +1,8 @@
 //! A model of etcd's store: keys with versions, ranges, transactions, leases and compaction.
 //!
-//! "A store's revision is a 64-bit counter, incremented on each modification of the key space", and
-//! every reply carries it. A key remembers the revision that created it, the revision that last
-//! wrote it, and its version. For example, two puts of x into a new store leave it at revision 3,
-//! with x created at 2, modified at 3, and at version 2.
+//! A key remembers the revision that created it, the revision that last wrote it, and its version.
+//! For example, two puts of x into a new store leave it at revision 3, with x created at 2,
+//! modified at 3, and at version 2.
 //!
 //! The model compares all that the history shows, and assumes nothing beyond that:
 //!

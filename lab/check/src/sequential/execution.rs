@@ -27,7 +27,7 @@ const NOT_EXECUTED: u32 = u32::MAX;
 const INITIAL: Op = Op::MAX;
 
 /// An executed operation.
-struct Step {
+struct Executed {
     op: Op,
     /// The write that its key held before, or [`INITIAL`]. Undoing the operation restores it.
     previous_write: Op,
@@ -45,7 +45,7 @@ pub(super) struct Execution<'a> {
     initial_readers: HashMap<u32, Vec<Op>, FixedState>,
 
     /// The executed operations, in order.
-    trail: Vec<Step>,
+    trail: Vec<Executed>,
     /// For each operation, its index in `trail`, or [`NOT_EXECUTED`].
     place: Vec<u32>,
     /// For each session, its next operation. The operations of a session have consecutive numbers.
@@ -192,7 +192,7 @@ impl<'a> Execution<'a> {
         let session = self.reads_from.session_of(op);
         let key = self.reads_from.key(op);
         self.place[op as usize] = self.trail.len() as u32;
-        self.trail.push(Step { op, previous_write: self.current_write[key as usize] });
+        self.trail.push(Executed { op, previous_write: self.current_write[key as usize] });
         self.next[session] = op + 1;
         self.wake(session);
         if let Some(pending) = self.pending_reads_of_source(op) {
@@ -223,7 +223,7 @@ impl<'a> Execution<'a> {
     /// Undoes the latest operations, until only `executed` remain.
     pub(super) fn undo_to(&mut self, executed: usize) {
         while self.trail.len() > executed {
-            let Step { op, previous_write } = self.trail.pop().expect("the trail is not empty");
+            let Executed { op, previous_write } = self.trail.pop().expect("the trail is not empty");
             self.place[op as usize] = NOT_EXECUTED;
             self.next[self.reads_from.session_of(op)] = op;
             if self.reads_from.writes(op) {

@@ -271,8 +271,8 @@ mod tests {
     use crate::generate::{Random, tiny};
     use crate::verdict::Level;
 
-    /// The search agrees with brute force even without saturation before it. So its *no-goods*, the
-    /// combinations of write orders that it learns to avoid, exclude no valid order.
+    /// The search agrees with brute force even without saturation before it. So its no-goods
+    /// exclude no valid order.
     #[test]
     fn the_search_alone_is_right() {
         let histories = if cfg!(debug_assertions) { 3_000 } else { 100_000 };

@@ -19,8 +19,8 @@ pub(super) struct Choice {
 
 impl Choice {
     /// Whether `first` is executed, and `second` was executed later or not at all. An operation's
-    /// *place* is its index in the order so far, or `u32::MAX` if it is not executed. So one
-    /// comparison covers both cases, and is false if neither write is executed.
+    /// place is `u32::MAX` if it is not executed. So one comparison covers both cases, and is false
+    /// if neither write is executed.
     fn is_made(self, execution: &Execution<'_>) -> bool {
         execution.place(self.first) < execution.place(self.second)
     }

@@ -85,9 +85,8 @@ pub(crate) fn search(
 
         // Operations remain, but none can go next: this is a deadlock.
         let no_good = waits::explain_deadlock(&execution, &no_goods);
-        // A choice was made at the *place* of its first write, which is that write's index in the
-        // order. Undoing the latest choice is enough to break the no-good. Going back further would
-        // discard work that may be right.
+        // A choice was made at the place of its first write. Undoing the latest choice is enough to
+        // break the no-good. Going back further would discard work that may be right.
         let latest_choice = no_good.iter().map(|choice| execution.place(choice.first)).max();
         // A deadlock that depends on no choice occurs in every order.
         let Some(latest_choice) = latest_choice else { return Ok(Ending::Impossible) };

@@ -91,7 +91,7 @@ fn waits_of(execution: &Execution<'_>, no_goods: &NoGoods, session: usize) -> Ve
     for edge in execution.derived.before(op) {
         wait_for(edge.before, Vec::new());
     }
-    // In every order, a read follows the write whose value it returned, its *source*.
+    // In every order, a read follows its source.
     if let Some(source) = reads_from.source_write(op) {
         wait_for(source, Vec::new());
     }

@@ -133,7 +133,7 @@ impl Contradiction {
     }
 }
 
-/// Why the *facts* of a history, which say whose write each read saw, cannot be derived.
+/// Why the facts of a history cannot be derived.
 pub(super) enum FactsError {
     /// Some read is wrong at every level.
     Contradiction(Contradiction),

@@ -35,9 +35,9 @@ const CLOCK_ENTRIES_PER_STEP: usize = 16;
 /// No node.
 const NONE: u32 = u32::MAX;
 
-/// A read of a list. Its *helper* is an extra node of the graph, which knows the writers of the
-/// elements that were read, and all that those writers know. All reads of the same elements share
-/// one helper, which spares an edge from every writer to every reader.
+/// A read of a list. Its helper knows the writers of the elements that were read, and all that
+/// those writers know. All reads of the same elements share one helper, which spares an edge from
+/// every writer to every reader.
 #[derive(Clone, Copy, Default)]
 pub(super) struct PrefixRead {
     pub(super) key: u32,
@@ -126,8 +126,8 @@ impl<'a> CausalOrder<'a> {
         edges: &mut RequiredEdges,
     ) -> Result<(), SearchOutcome> {
         for read in self.facts.reads.row(reader) {
-            // The *source* is the node whose write the read returned. A writer that the source
-            // knows is the source itself or precedes it already, and so needs no edge.
+            // A writer that the source knows is the source itself or precedes it already, and so
+            // needs no edge.
             let source_clock = match prefixes.iter().find(|prefix| prefix.key == read.key) {
                 // A list has many writers, and its helper stands for them all.
                 Some(prefix) => clocks.of(prefix.helper),

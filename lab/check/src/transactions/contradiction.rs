@@ -61,8 +61,7 @@ impl Case<'_> {
     /// Finds the first value in the reader's reads for which `is_wrong` holds. Returns the phrase
     /// "process 1 read x=1", and the value. A long list is shortened to the part around that value.
     ///
-    /// Only *external* reads count. A read of a register after the reader's own write is not
-    /// external, because it shows nothing of other transactions.
+    /// Only external reads count.
     fn find_read(&self, is_wrong: impl Fn(&KeyRead<'_>, Value) -> bool) -> Option<(String, Value)> {
         for read in self.reads.iter().filter(|read| read.is_external()) {
             if let Some(at) = read.values.iter().position(|&value| is_wrong(read, value)) {

@@ -155,9 +155,9 @@ impl Facts {
         Rows::new(self.keys, (0..self.len() as u32).flat_map(writes_of))
     }
 
-    /// Calls `visit(predecessor, transaction)` for the order within each process, its *session*.
-    /// The predecessor is the latest earlier transaction of that process whose outcome is known. If
-    /// a process ran A, B and C, and B timed out, the pairs are (A, B) and (A, C).
+    /// Calls `visit(predecessor, transaction)` for program order. The predecessor is the latest
+    /// earlier transaction of that process whose outcome is known. If a process ran A, B and C, and
+    /// B timed out, the pairs are (A, B) and (A, C).
     pub(super) fn visit_session_order(&self, history: &History, visit: &mut dyn FnMut(u32, u32)) {
         let mut last_of_process = vec![None; history.processes.len()];
         for transaction in 0..self.len() as u32 {

@@ -206,9 +206,8 @@ impl<'a> Search<'a, '_> {
         Some(longer)
     }
 
-    /// Opens all operations that may come before the prefix's next read, or be that read. The
-    /// *horizon* is the first completion of an open read. An operation that is invoked later must
-    /// follow that read, so it is no candidate yet.
+    /// Opens all operations up to the prefix's horizon: they may come before its next read, or be
+    /// that read.
     fn open_candidates(&self, prefix: &mut Prefix) {
         let mut horizon = prefix.horizon(self.history);
         while let Some(&next) = self.successful.get(prefix.opened) {

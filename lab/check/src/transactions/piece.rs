@@ -9,13 +9,13 @@
 //! An order for the whole history, without the removed transactions, is then an order for the
 //! piece. So a piece that violates a level proves that the whole history does.
 //!
-//! The reduction works like delta debugging. It tries to remove half of the transactions, then a
-//! quarter, and so on down to single ones, and keeps each removal after which the rest still
-//! violates the level. That takes at worst a quadratic number of trials, so the work is limited.
+//! The reduction ([`minimize`]) takes at worst a quadratic number of trials, so the work is
+//! limited.
 
 use hashbrown::{HashMap, HashSet};
 
 use super::facts::{Facts, INITIAL};
+use crate::explain::reduce::minimize;
 use crate::history::{
     Access, AccessKind, Call, History, Key, Operation, Outcome, Reply, Table, Value,
 };
@@ -24,8 +24,7 @@ use crate::history::{
 /// which makes the evidence longer but not wrong.
 const WORK_MAX: usize = 2_000_000;
 
-/// A *trial* judges a piece after one removal. Each transaction in it counts as this many
-/// additional accesses, for its fixed costs.
+/// Each transaction in a trial counts as this many additional accesses, for its fixed costs.
 const WORK_PER_TRANSACTION: usize = 4;
 
 /// How many rounds `Piece::of` spends on adding the other writers of values that a piece reads.
@@ -145,38 +144,30 @@ impl Piece {
         if backward.origin.len() < forward.origin.len() { backward } else { forward }
     }
 
-    /// Tries to remove each chunk of consecutive transactions, beginning at `end`, and halves the
-    /// size of the chunks after each such pass.
+    /// Tries to remove chunks of consecutive transactions, beginning at `end`.
     fn reduce(mut self, end: End, violates: &mut dyn FnMut(&History) -> bool) -> Piece {
         let mut work = 0;
-        // The chunk is at least 1 even for an empty piece, because the loop ends only at that size.
-        let mut chunk = self.origin.len().div_ceil(2).max(1);
-        loop {
-            let length_before = self.origin.len();
-            // How many transactions, counted from `end`, have survived this pass. It does not grow
-            // after a removal, because the next chunk then moves into the same place.
-            let mut kept = 0;
-            while kept < self.origin.len() {
-                let length = self.origin.len();
-                let chunk_end = (kept + chunk).min(length);
-                let smaller = match end {
-                    End::First => self.without(kept, chunk_end),
-                    End::Last => self.without(length - chunk_end, length - kept),
-                };
-                work += smaller.trial_cost();
-                // Once the work is used up, every chunk is kept without a trial, so the loops end.
-                if work <= WORK_MAX && violates(&smaller.history) {
-                    self = smaller;
-                } else {
-                    kept = chunk_end;
+        let mut remaining = self.origin.clone();
+        minimize(&mut remaining, |remaining, chunk| {
+            // Once the work is used up, every chunk is kept, and no trial is even prepared.
+            if work > WORK_MAX {
+                return false;
+            }
+            let smaller = match end {
+                End::First => self.without(chunk.start, chunk.end),
+                End::Last => {
+                    self.without(remaining.len() - chunk.end, remaining.len() - chunk.start)
                 }
+            };
+            work += smaller.trial_cost();
+            let is_violating = work <= WORK_MAX && violates(&smaller.history);
+            if is_violating {
+                remaining.clone_from(&smaller.origin);
+                self = smaller;
             }
-            // One removal can make another possible, so repeat the last pass until it removes none.
-            if chunk == 1 && self.origin.len() == length_before {
-                return self;
-            }
-            chunk = chunk.div_ceil(2);
-        }
+            is_violating
+        });
+        self
     }
 
     /// What judging this piece counts against [`WORK_MAX`].

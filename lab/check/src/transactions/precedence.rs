@@ -206,8 +206,7 @@ impl PrecedenceGraph {
     }
 
     /// Puts the readers of one version of a register before the writers that certainly replaced it.
-    /// A *version* is the value that one transaction wrote, or the initial value. `reads` are all
-    /// reads of that version, and there is at least one.
+    /// `reads` are all reads of that version, and there is at least one.
     fn add_register_version(
         &mut self,
         facts: &Facts,

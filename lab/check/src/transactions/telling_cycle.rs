@@ -83,7 +83,7 @@ pub(super) fn describe(
         level,
         budget,
         committed: &committed,
-        steps_left: ALL_STEPS_MAX,
+        work_left: ALL_STEPS_MAX,
         violates_read_committed: OnceCell::new(),
         violates_snapshot_isolation: OnceCell::new(),
         violates_serializable: OnceCell::new(),
@@ -154,7 +154,7 @@ struct Finder<'a> {
     /// For each operation of the piece, the result of [`committed_by`].
     committed: &'a [Time],
     /// What is left of `ALL_STEPS_MAX`. These are units of work, not the steps of a cycle.
-    steps_left: u32,
+    work_left: u32,
     // Each of these takes a whole check of the piece, so it is computed only when a name needs it.
     violates_read_committed: OnceCell<bool>,
     violates_snapshot_isolation: OnceCell<bool>,
@@ -168,7 +168,7 @@ struct PathSearch<'a> {
     length: usize,
     path: Vec<Step>,
     /// The work that this search may still do. At 0 it keeps the best cycle so far.
-    steps_left: u32,
+    work_left: u32,
     best: Option<Vec<Step>>,
 }
 
@@ -225,14 +225,14 @@ impl Finder<'_> {
         }
         // No transaction depends on itself, so the shortest possible cycle has two steps.
         for length in 2..=relations.count as usize {
-            let allowed = STEPS_MAX.min(self.steps_left);
+            let allowed = STEPS_MAX.min(self.work_left);
             let path = Vec::new();
             let mut search =
-                PathSearch { relations, names, length, path, steps_left: allowed, best: None };
+                PathSearch { relations, names, length, path, work_left: allowed, best: None };
             for start in 0..relations.count {
                 self.extend(&mut search, start, start);
             }
-            self.steps_left -= allowed - search.steps_left;
+            self.work_left -= allowed - search.work_left;
             if search.best.is_some() {
                 return search.best;
             }
@@ -266,10 +266,10 @@ impl Finder<'_> {
 
     /// Continues in every way a path from `start` that has reached `at`.
     fn extend(&self, search: &mut PathSearch<'_>, start: u32, at: u32) {
-        if search.steps_left == 0 {
+        if search.work_left == 0 {
             return;
         }
-        search.steps_left -= 1;
+        search.work_left -= 1;
         let relations = search.relations;
         let is_last_step = search.path.len() + 1 == search.length;
         // Transactions below `start` are skipped, so each cycle is found once, from its lowest one.

@@ -1,9 +1,8 @@
 //! Read uncommitted: the writes of committed transactions form no cycle (Adya's PL-1, which forbids
 //! the dirty write, G0).
 //!
-//! A *version* is what a committed transaction leaves in a key: its last write of a register, or
-//! any of its appends. The graph has an edge from the writer of a version to the writer of a later
-//! one.
+//! A version is what a committed transaction leaves in a key: its last write of a register, or any
+//! of its appends. The graph has an edge from the writer of a version to the writer of a later one.
 //!
 //! At this level reads may return uncommitted and intermediate values, so this check cannot share
 //! the other levels' matching of reads with writes, which fails at such a read. Reads still reveal

@@ -1,14 +1,14 @@
-//! Writes the sentence for a cycle of dependencies among transactions, and for a single edge.
+//! Writes the sentence for a cycle of dependencies among transactions, and for a single step.
 //!
-//! An edge names the *first* transaction (`before`) and the *second* (`after`) by their positions
-//! in the history, and the key that orders them. The values that were read and written are looked
-//! up here. A function returns `None` if the history has no such access, and the caller then uses a
+//! A step names the *first* transaction (`before`) and the *second* (`after`) by their positions in
+//! the history, and the key that orders them. The values that were read and written are looked up
+//! here. A function returns `None` if the history has no such access, and the caller then uses a
 //! general sentence.
 //!
 //! A read is *external* if it shows what other transactions wrote, which a read of a register after
 //! the reader's own write does not.
 //!
-//! Well-known anomalies get a sentence of their own; any other cycle is told edge by edge.
+//! Well-known anomalies get a sentence of their own; any other cycle is told step by step.
 
 use super::anomaly::{Anomaly, Step, of_cycle};
 use super::phrases::{KeyRead, Phrases};

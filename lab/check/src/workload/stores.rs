@@ -111,9 +111,8 @@ impl SimulatedStore for LaggingLog {
 }
 
 /// A replica for each process. Now and then a replica fetches all writes that another one has, and
-/// so never gets a write without those that causally precede it. A write *causally precedes* the
-/// writes that are made at a replica which has it. Two writes are *concurrent* if neither precedes
-/// the other.
+/// so never gets a write without those that causally precede it. Two writes are *concurrent* if
+/// neither precedes the other.
 pub(super) struct Gossip {
     winner: Winner,
     /// The writes that each process made, in order.

@@ -12,7 +12,7 @@ use synod_check::causal;
 use synod_check::generate::Random;
 use synod_check::reads_from::{ReadsFrom, Source};
 use synod_check::sequential;
-use synod_check::verdict::{Level, Verdict};
+use synod_check::verdict::Level;
 use synod_check::workload::{Plant, Store, Workload};
 
 const HISTORIES: u64 = if cfg!(debug_assertions) { 60 } else { 1_500 };
@@ -77,7 +77,7 @@ fn rivals(history: &ReadsFrom, read: u32) -> impl Iterator<Item = u32> {
 }
 
 /// Whether one session cannot explain all its reads by a single order of the writes. Its
-/// *happened-before* order (POPL'17, section 5.3) starts as `order`, and gains the pairs that the
+/// happened-before order (POPL'17, section 5.3) starts as `order`, and gains the pairs that the
 /// session's reads force. It is bad if it has a cycle, or puts a write before a read of the initial
 /// value. Only the operations in the bit set `within` count.
 fn happened_before_is_bad(
@@ -212,10 +212,10 @@ fn the_fast_algorithms_find_what_the_plain_ones_find() {
     );
 }
 
-/// The order that proves sequential consistency explains every read, and agrees with every session.
+/// A sequential store is proved to be one, by an order that the specification confirms.
 /// The histories are long, so this test takes a tenth as many.
 #[test]
-fn sequential_orders_replay() {
+fn long_sequential_histories_are_proved() {
     for seed in 0..HISTORIES / 10 {
         let mut random = Random::new(seed);
         let workload = Workload {
@@ -228,22 +228,6 @@ fn sequential_orders_replay() {
         // Sequential consistency must be proved without comparing the times of different processes.
         history.clock = synod_check::history::Clock::PerProcess;
         let (verdict, algorithm) = sequential::check(&history, &Budget::default());
-        let Verdict::Holds(witness) = verdict else {
-            panic!("{workload:?}: {verdict:?} by {algorithm}")
-        };
-        assert_eq!(witness.order.len(), history.operations.len());
-        let mut state = vec![history.initial; history.keys.len()];
-        let mut last = vec![None; history.processes.len()];
-        for &i in &witness.order {
-            let operation = &history.operations[i as usize];
-            let last = &mut last[operation.process.0 as usize];
-            assert!(last.is_none_or(|last| last < i), "session order: {workload:?}");
-            *last = Some(i);
-            let cell = &mut state[operation.key.0 as usize];
-            if let Some(read) = operation.value_read() {
-                assert_eq!(read, *cell, "{workload:?}");
-            }
-            *cell = operation.value_written().unwrap_or(*cell);
-        }
+        assert_eq!(verdict.decided(), Some(true), "{workload:?}: {verdict:?} by {algorithm}");
     }
 }

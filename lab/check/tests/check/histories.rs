@@ -2,7 +2,6 @@
 //! verdict, with an explanation.
 
 use synod_check::budget::Budget;
-use synod_check::formats::{Options, read_all};
 use synod_check::history::History;
 use synod_check::history::ModelKind::{self, *};
 use synod_check::verdict::{Level, Verdict};
@@ -10,10 +9,7 @@ use synod_check::{explain, ladder, reading};
 
 fn example(name: &str) -> History {
     let path = format!("{}/histories/{name}", env!("CARGO_MANIFEST_DIR"));
-    let bytes = std::fs::read(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
-    read_all(&bytes[..], name, &Options::default())
-        .unwrap_or_else(|error| panic!("{path}: {error}"))
-        .remove(0)
+    crate::common::history(&std::fs::read_to_string(&path).expect(&path))
 }
 
 /// Each file, its model, and a text that the summary of its report must contain. The text

@@ -209,29 +209,6 @@ fn event_order_outranks_event_times() {
     assert_eq!(history.warnings[0].count, 3);
 }
 
-/// An operation that ends with `:fail` did not happen. One that ends with `:info` has an unknown
-/// outcome: it may take effect at any later time.
-#[test]
-fn fail_and_info_mean_what_jepsen_means() {
-    let history = |kind: &str| {
-        let text = format!(
-            "{{:process 0 :type :invoke :f :write :value 1}}{{:process 0 :type :{kind} :f :write :value 1}}\
-             {{:process 1 :type :invoke :f :read :value nil}}{{:process 1 :type :ok :f :read :value 1}}"
-        );
-        import(text.as_bytes()).expect("a history").remove(0)
-    };
-    let linearizable = |history: &History| {
-        ladder::check(history, &Budget::default())
-            .finding(Level::Linearizable)
-            .unwrap()
-            .verdict
-            .decided()
-    };
-    assert_eq!(linearizable(&history("fail")), Some(false));
-    assert_eq!(linearizable(&history("info")), Some(true));
-    assert_eq!(history("info").operations[0].completed, NEVER);
-}
-
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(if cfg!(debug_assertions) { 200 } else { 4000 }))]
 

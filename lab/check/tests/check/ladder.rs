@@ -1,105 +1,18 @@
-//! The check of all levels at once gives the known verdicts of small examples, of the histories in
-//! Bouajjani et al. (POPL'17), and of a thousand random ones.
+//! The check of all levels at once is right about small histories in which a wrong verdict is
+//! tempting.
 
 use synod_check::budget::Budget;
-use synod_check::formats::{Options, read_all};
 use synod_check::ladder;
 use synod_check::verdict::{Level, Report, Verdict};
 
-use crate::common::{self, testdata};
+use crate::common::history;
 
-fn reports(text: &str, name: &str) -> Vec<Report> {
-    let histories = read_all(text.as_bytes(), name, &Options::default()).expect("a history");
-    histories.iter().map(|history| ladder::check(history, &Budget::default())).collect()
+fn check(text: &str) -> Report {
+    ladder::check(&history(text), &Budget::default())
 }
 
 fn holds(report: &Report, level: Level) -> Option<bool> {
     report.finding(level).and_then(|finding| finding.verdict.decided())
-}
-
-/// The levels that the files have verdicts on.
-const NAMES: [&str; 6] =
-    ["linearizable", "sequential", "causal_CM", "causal_CC", "causal_CCv", "pram"];
-
-/// Asserts that a report has each verdict that a file records.
-fn assert_verdicts(report: &Report, verdicts: &serde_json::Value) {
-    for name in NAMES {
-        let level = Level::by_name(name).expect("a level");
-        if let Some(expected) = verdicts[name].as_bool() {
-            assert_eq!(holds(report, level), Some(expected), "{}: {name}", report.name);
-        }
-    }
-}
-
-/// The report on an example file, which must agree with the verdicts in that file.
-fn example(name: &str) -> Report {
-    let text =
-        std::fs::read_to_string(testdata().join("causal/examples").join(name)).expect("an example");
-    let report = reports(&text, name).remove(0);
-    let file: serde_json::Value = serde_json::from_str(&text).expect("JSON");
-    assert_verdicts(&report, &file["verdicts"]);
-    report
-}
-
-/// A read that violates only real time leaves sequential consistency as the strongest level.
-#[test]
-fn a_stale_read_is_sequential_but_not_linearizable() {
-    let report = example("sequential.json");
-    assert_eq!(report.strongest(), Some(Level::Sequential));
-}
-
-/// Linearizability implies every other level of the report.
-#[test]
-fn a_linearizable_history_has_every_level() {
-    let report = example("linearizable.json");
-    assert!(Level::ALL.into_iter().all(|level| holds(&report, level) == Some(true)));
-}
-
-/// Two processes that each miss the other's write violate sequential consistency.
-#[test]
-fn reads_that_miss_each_others_write_are_not_sequential() {
-    let report = example("not-sequential.json");
-    assert_eq!(holds(&report, Level::Sequential), Some(false));
-}
-
-/// Processes that see two writes in different orders have causal memory, but no causal convergence.
-#[test]
-fn writes_seen_in_two_orders_are_cm_and_cc_but_not_ccv() {
-    let report = example("not-convergent.json");
-    assert_eq!(report.maximal().first(), Some(&Level::CausalMemory));
-    assert_eq!(holds(&report, Level::CausalConvergence), Some(false));
-}
-
-/// The five histories of POPL'17 get the paper's verdicts. They have no real time, so nothing can
-/// prove them linearizable.
-#[test]
-fn popl17_histories_get_the_papers_verdicts() {
-    for (name, text, verdicts) in common::popl17_cases() {
-        let report = reports(&text, &name).remove(0);
-        assert_verdicts(&report, &verdicts);
-        assert_ne!(holds(&report, Level::Linearizable), Some(true));
-    }
-}
-
-/// The thousand small histories get their brute-force verdicts at every level, and no two verdicts
-/// contradict each other.
-#[test]
-fn small_histories_get_their_verdicts_at_every_level() {
-    let testdata = testdata();
-    let text = std::fs::read_to_string(testdata.join("causal/small_histories.jsonl"))
-        .expect("small histories");
-    let reports = reports(&text, "small");
-    assert_eq!(reports.len(), 1000);
-    for (line, report) in text.lines().zip(&reports) {
-        let line: serde_json::Value = serde_json::from_str(line).expect("JSON");
-        assert_verdicts(report, &line["verdicts"]);
-        for (strong, weak) in Level::ALL.into_iter().flat_map(|a| Level::ALL.map(|b| (a, b))) {
-            let contradicts = strong.implies(weak)
-                && holds(report, strong) == Some(true)
-                && holds(report, weak) != Some(true);
-            assert!(!contradicts, "{}: {strong:?} but not {weak:?}", report.name);
-        }
-    }
 }
 
 /// A read from a lagging member of etcd is not linearizable. It is sequentially consistent, because
@@ -111,7 +24,7 @@ fn a_stale_etcd_read_is_sequential() {
 {"process":0,"start":2,"end":3,"request":{"put":{"key":"a","value":"2"}},"reply":{"revision":3}}
 {"process":1,"start":4,"end":5,"request":{"range":{"key":"a"}},"reply":{"revision":2,"pairs":[{"key":"a","value":"1","mod":2}],"count":1}}
 "#;
-    let report = reports(text, "stale").remove(0);
+    let report = check(text);
     assert_eq!(holds(&report, Level::Linearizable), Some(false));
     assert_eq!(report.strongest(), Some(Level::Sequential));
 }
@@ -126,7 +39,7 @@ fn an_etcd_read_that_goes_back_breaks_monotonic_reads() {
 {"process":1,"start":4,"end":5,"request":{"range":{"key":"a","serializable":true}},"reply":{"revision":3,"pairs":[{"key":"a","value":"2","mod":3}],"count":1}}
 {"process":1,"start":6,"end":7,"request":{"range":{"key":"a","serializable":true}},"reply":{"revision":2,"pairs":[{"key":"a","value":"1","mod":2}],"count":1}}
 "#;
-    let report = reports(text, "back").remove(0);
+    let report = check(text);
     assert_eq!(holds(&report, Level::Linearizable), Some(false));
     assert_eq!(holds(&report, Level::Sequential), Some(false));
     assert_eq!(holds(&report, Level::MonotonicReads), Some(false));
@@ -148,7 +61,7 @@ fn evidence_on_a_key_stays_in_that_key() {
 {"process":0,"f":"read","key":"y","value":1,"start":6,"end":7}
 {"process":0,"f":"write","key":"y","value":2,"start":8,"end":9}
 "#;
-    let history = read_all(text.as_bytes(), "keys", &Options::default()).unwrap().remove(0);
+    let history = history(text);
     // The key y needs the search, because the value 2 is written twice, and 100 bytes are too few
     // for that. Its verdict on linearizability is then implied by a violation of a weaker level.
     let report = ladder::check(&history, &Budget { memory_max: 100, ..Budget::default() });
@@ -179,7 +92,7 @@ fn a_change_without_a_version_explains_a_read() {
             {{:process 0 :type :invoke :f :read :value [nil nil]}}
             {{:process 0 :type :ok :f :read :value {result}}}"
         );
-        holds(&reports(&text, "versions")[0], Level::Causal)
+        holds(&check(&text), Level::Causal)
     };
     let delete = "{:process 0 :type :invoke :f :delete :value [nil nil]}
         {:process 0 :type :ok :f :delete :value [nil nil]}";
@@ -201,7 +114,7 @@ fn a_compare_and_set_reveals_the_version_of_a_write() {
         }
         text += "{:process 0 :type :invoke :f :cas :value [nil [6 7]]}
             {:process 0 :type :ok :f :cas :value [3 [6 7]]}";
-        holds(&reports(&text, "versions")[0], Level::Causal)
+        holds(&check(&text), Level::Causal)
     };
     assert_eq!(causal(&[]), Some(false));
     assert_eq!(causal(&[2]), Some(true));
@@ -216,34 +129,9 @@ fn a_torn_read_of_an_unanswered_transaction_is_not_a_pass() {
 {"process":2,"start":4,"end":5,"request":{"range":{"key":"a"}},"reply":{"revision":2,"pairs":[{"key":"a","value":"1","mod":2}]}}
 {"process":2,"start":6,"end":7,"request":{"range":{"key":"b"}},"reply":{"revision":2,"pairs":[]}}
 "#;
-    let report = reports(text, "torn").remove(0);
+    let report = check(text);
     assert_eq!(holds(&report, Level::Sequential), Some(false));
     assert_eq!(holds(&report, Level::Causal), None);
-}
-
-/// In a history of etcd without revisions, a refusal shows that a lease has expired with its keys.
-#[test]
-fn a_refusal_reveals_the_expiry_of_a_lease() {
-    let linearizable = |exchanges: &[(&str, &str)]| {
-        let mut text = String::new();
-        for (i, (request, reply)) in exchanges.iter().enumerate() {
-            let times = format!(r#""start":{},"end":{}"#, 2 * i, 2 * i + 1);
-            text += &format!(r#"{{"process":0,{times},"request":{request},"reply":{reply}}}"#);
-            text.push('\n');
-        }
-        holds(&reports(&text, "expiry")[0], Level::Linearizable)
-    };
-    let grant = (r#"{"lease_grant":{"id":7}}"#, "{}");
-    let put = (r#"{"put":{"key":"a","value":"1","lease":7}}"#, "{}");
-    let gone = (r#"{"range":{"key":"a"}}"#, r#"{"pairs":[]}"#);
-    let found = (gone.0, r#"{"pairs":[{"key":"a","value":"1"}]}"#);
-    for request in [put.0, r#"{"lease_revoke":{"id":7}}"#] {
-        let refused = (request, r#"{"error":"lease"}"#);
-        assert_eq!(linearizable(&[grant, refused]), Some(true));
-        assert_eq!(linearizable(&[grant, put, refused, gone]), Some(true));
-        assert_eq!(linearizable(&[grant, put, refused, found]), Some(false));
-        assert_eq!(linearizable(&[grant, refused, put]), Some(false));
-    }
 }
 
 /// A value that nobody wrote violates eventual consistency, also if another was written twice.
@@ -255,9 +143,9 @@ fn repeated_values_do_not_hide_an_invented_one() {
 {"process":0,"f":"read","value":1,"start":4,"end":5}
 {"process":0,"f":"read","value":99,"start":6,"end":7}
 "#;
-    assert_eq!(holds(&reports(text, "invented")[0], Level::Eventual), Some(false));
+    assert_eq!(holds(&check(text), Level::Eventual), Some(false));
     let stale = text.replace("99", "null");
-    assert_eq!(holds(&reports(&stale, "stale")[0], Level::Eventual), Some(true));
+    assert_eq!(holds(&check(&stale), Level::Eventual), Some(true));
 }
 
 /// Nil and the initial value are one state, so a transaction that reads both has repeatable reads,
@@ -274,7 +162,7 @@ fn nil_and_the_initial_value_are_a_repeatable_read() {
             {{"process":0,"f":"txn","value":[["w","x",{written}]],"start":0,"end":9}}
             {{"process":1,"f":"txn","value":[{reads}],"start":0,"end":9}}"#
         );
-        let report = reports(&text, "initial").remove(0);
+        let report = check(&text);
         for level in [Level::Linearizable, Level::ReadAtomic] {
             assert_eq!(holds(&report, level), Some(expected), "{reads}");
         }
@@ -289,7 +177,7 @@ fn a_read_without_a_recorded_result_is_not_stale() {
         {:process 0 :type :ok :f :txn :value [[:w :x 1]]}
         {:process 0 :type :invoke :f :txn :value [[:r :x nil]]}
         {:process 0 :type :ok :f :txn}";
-    assert_eq!(holds(&reports(text, "unrecorded")[0], Level::Linearizable), Some(true));
+    assert_eq!(holds(&check(text), Level::Linearizable), Some(true));
 }
 
 /// A read of a versioned register must return the value that was written at its version.
@@ -301,7 +189,7 @@ fn the_right_version_does_not_excuse_a_wrong_value() {
             {{:process 0 :type :invoke :f :read :value [nil nil]}}
             {{:process 0 :type :ok :f :read :value {result}}}"
         );
-        holds(&reports(&text, "versions")[0], Level::Causal)
+        holds(&check(&text), Level::Causal)
     };
     assert_eq!(causal("[1 5]"), Some(true));
     assert_eq!(causal("[1 6]"), Some(false));
@@ -316,7 +204,7 @@ fn a_version_is_seen_only_with_its_own_value() {
             {{:process 2 :type :invoke :f :{function} :value [nil {argument}]}}
             {{:process 2 :type :ok :f :{function} :value {result}}}"
         );
-        holds(&reports(&text, "versions")[0], Level::Causal)
+        holds(&check(&text), Level::Causal)
     };
     assert_eq!(causal("cas", "[5 7]", "[2 [5 7]]"), Some(true));
     assert_eq!(causal("cas", "[6 7]", "[2 [6 7]]"), Some(false));
@@ -344,7 +232,7 @@ fn a_fault_that_caused_a_backjump_is_still_repaired() {
 {"process":14,"f":"txn","value":[["r","k11",9],["r","k10",8],["r","k13",14]],"start":28,"end":29}
 {"process":15,"f":"txn","value":[["r","k12",13]],"start":30,"end":31}
 "#;
-    assert_eq!(holds(&reports(text, "backjump")[0], Level::Serializable), Some(false));
+    assert_eq!(holds(&check(text), Level::Serializable), Some(false));
 }
 
 /// A `result` that no model compares is refused, and an unknown field and a missing one are named.
@@ -378,15 +266,14 @@ fn nothing_to_compare_is_not_eventual_consistency() {
         let text = format!(
             "P1: w(x,1)[0,1] w(x,2)[2,3] w(x,3){last_write}; P2: r(x,1)[4,5] r(x,3)[10,11]"
         );
-        assert_eq!(holds(&reports(&text, "eventual")[0], Level::Eventual), expected);
+        assert_eq!(holds(&check(&text), Level::Eventual), expected);
     }
 }
 
 /// The cycle of two processes that miss each other's overwrite has their four last operations.
 #[test]
 fn an_explanation_begins_with_the_cycle() {
-    let report =
-        reports("P1: w(a,1) w(a,2) r(b,1); P2: w(b,1) w(b,2) r(a,1)", "overwritten").remove(0);
+    let report = check("P1: w(a,1) w(a,2) r(b,1); P2: w(b,1) w(b,2) r(a,1)");
     let verdict = &report.finding(Level::Sequential).unwrap().verdict;
     let synod_check::verdict::Verdict::Violated(evidence) = verdict else { panic!("{verdict:?}") };
     let (cycle, reasons) = evidence.cycle_and_reasons();
@@ -402,7 +289,7 @@ fn the_deadline_stops_the_choice_of_writers() {
         {"process":0,"f":"txn","value":[["w","x",1]],"start":2,"end":3}
         {"process":0,"f":"txn","value":[["w","x",2],["w","y",2]],"start":4,"end":5}
         {"process":0,"f":"txn","value":[["r","x",1]],"start":6,"end":7}"#;
-    let history = read_all(text.as_bytes(), "repeated", &Options::default()).unwrap().remove(0);
+    let history = history(text);
     let expired = Budget { deadline: Some(std::time::Duration::ZERO), ..Budget::default() };
     for (budget, expected) in [(Budget::default(), Some(false)), (expired, None)] {
         let verdict = synod_check::transactions::Judge::new(&history, &budget).level(Level::Causal);

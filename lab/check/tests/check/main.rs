@@ -1,5 +1,5 @@
-//! The tests of the checker: it is compared with brute force, with *referees* (second
-//! implementations that share none of its reasoning), and with histories whose verdicts are known.
+//! The tests of the checker: it is compared with brute force, and with histories whose verdicts are
+//! known. An independent verifier checks its explanations.
 //!
 //! Each module has one topic, and says what it proves. `common` has the helpers that they share.
 
@@ -15,7 +15,6 @@ mod ladder;
 mod notations;
 mod oracles;
 mod page;
-mod pieces;
 mod planted;
 mod public_api;
 mod readings;

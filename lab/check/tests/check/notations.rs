@@ -5,12 +5,10 @@
 //! then read 0 from y.
 
 use proptest::prelude::*;
-use synod_check::formats::{Format, ImportError, Options, read_all};
-use synod_check::history::{Call, Clock, History};
+use synod_check::formats::{Format, Options, read_all};
+use synod_check::history::{Call, Clock};
 
-fn read(text: &str) -> Result<History, ImportError> {
-    read_all(text.as_bytes(), "typed", &Options::default()).map(|mut all| all.remove(0))
-}
+use crate::common::read;
 
 /// Every operation with its process, key, value and times, in the order of the text.
 fn operations(text: &str) -> String {

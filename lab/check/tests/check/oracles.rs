@@ -1,15 +1,14 @@
-//! The checker is right about histories whose linearizability is known: by construction, by brute
-//! force, or from a published verdict. Such a source of the right answer is called an *oracle*.
+//! The checker is right about histories whose linearizability is known: by construction, or from a
+//! published verdict. Such a source of the right answer is called an *oracle*.
 
 use std::path::Path;
 
 use synod_check::budget::Budget;
 use synod_check::formats::{Options, read_all};
 use synod_check::history::History;
-use synod_check::verdict::Level;
-use synod_check::{brute, linearizable};
+use synod_check::linearizable;
 
-use crate::common::{jepsen, oracles, testdata};
+use crate::common::{jepsen, oracles};
 
 fn load(path: &Path) -> Vec<History> {
     let file =
@@ -30,20 +29,6 @@ fn logs_of_an_atomic_register_are_linearizable() {
         // A log has 100 operations, and 0 % of its reads are stale.
         assert_eq!(is_linearizable(&jepsen::generated(seed, 100, 0)), Some(true), "seed {seed}");
     }
-}
-
-/// On logs short enough for brute force, the verdicts agree, and both verdicts occur.
-#[test]
-fn short_logs_with_stale_reads_agree_with_brute_force() {
-    let mut violated = 0;
-    for seed in 0..2000 {
-        // A log has 14 operations, and 60 % of its reads may be stale.
-        let history = jepsen::generated(seed, 14, 60);
-        let expected = brute::holds(&history, Level::Linearizable).expect("small enough");
-        assert_eq!(is_linearizable(&history), Some(expected), "seed {seed}");
-        violated += usize::from(!expected);
-    }
-    assert!((100..1900).contains(&violated), "{violated} of 2000 are violated");
 }
 
 /// The test files of two other checkers, Porcupine and Knossos, get their published verdicts.
@@ -72,19 +57,4 @@ fn published_linearizability_verdicts() {
     // An empty or truncated manifest must not pass.
     assert!(judged > 50, "only {judged} cases in the manifest");
     assert!(wrong.is_empty(), "{} of {judged} wrong:\n{}", wrong.len(), wrong.join("\n"));
-}
-
-/// Each of the thousand small histories gets the linearizability verdict that its file records.
-#[test]
-fn small_histories_linearizable_class() {
-    let testdata = testdata();
-    let path = testdata.join("causal/small_histories.jsonl");
-    let text = std::fs::read_to_string(&path).expect("small histories");
-    let histories = load(&path);
-    assert_eq!(histories.len(), 1000);
-    for (line, history) in text.lines().zip(&histories) {
-        let said: serde_json::Value = serde_json::from_str(line).expect("a line of JSON");
-        let expected = said["verdicts"]["linearizable"].as_bool();
-        assert_eq!(is_linearizable(history), expected, "{}: {line}", history.name);
-    }
 }

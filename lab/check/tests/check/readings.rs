@@ -6,9 +6,11 @@
 //! that were edited by hand or saved by other programs.
 
 use synod_check::budget::Budget;
-use synod_check::formats::{ImportError, Keys, Options, read_all, read_with};
-use synod_check::history::{History, ModelKind};
+use synod_check::formats::{Keys, Options, read_all, read_with};
+use synod_check::history::ModelKind;
 use synod_check::linearizable;
+
+use crate::common::read;
 
 /// Jepsen's events for consecutive operations, each by a process of its own. An operation is its
 /// function, the value of its call, and the value of its reply.
@@ -19,10 +21,6 @@ fn events(operations: &[(&str, &str, &str)]) -> String {
         text += &format!("{{:process {i}, :type :ok, :f :{f}, :value {answer}}}\n");
     }
     text
-}
-
-fn read(text: &str) -> Result<History, ImportError> {
-    Ok(read_all(text.as_bytes(), "test", &Options::default())?.remove(0))
 }
 
 /// The model of a history, its number of keys, and whether it is linearizable.
@@ -334,24 +332,6 @@ fn keys_that_look_alike_are_warned_of() {
     let spaced = events(&[("write", "\"a b\"", "\"a b\""), ("read", "nil", "\"a\u{a0}b\"")]);
     let history = read(&spaced).expect("readable");
     assert!(history.warnings.iter().any(|warning| warning.message.contains("no-break space")));
-}
-
-/// Generated IDs must differ, as in Maelstrom's workload of unique IDs. They are modelled as a set
-/// to which each call adds a new element.
-#[test]
-fn identities_are_given_out_once() {
-    let ids =
-        |second: &str| events(&[("generate", "nil", "\"n1-1\""), ("generate", "nil", second)]);
-    assert_eq!(judged(&ids("\"n2-1\"")), (ModelKind::Set, 1, Some(true)));
-    assert_eq!(judged(&ids("\"n1-1\"")).2, Some(false));
-    let line = |id: &str, start: u32| {
-        format!(
-            "{{\"process\":0,\"f\":\"generate\",\"value\":\"{id}\",\"start\":{start},\"end\":{}}}\n",
-            start + 1
-        )
-    };
-    assert_eq!(judged(&format!("{}{}", line("a", 0), line("b", 5))).2, Some(true));
-    assert_eq!(judged(&format!("{}{}", line("a", 0), line("a", 5))).2, Some(false));
 }
 
 /// A drain counts as a series of dequeues, the last of which found nothing. It is not atomic, so

@@ -6,14 +6,10 @@
 //! `w(x,1)[0,2]`. Without times, linearizability is unknown unless a weaker level is violated.
 
 use synod_check::budget::Budget;
-use synod_check::formats::{ImportError, Options, read_all};
-use synod_check::history::History;
 use synod_check::ladder;
 use synod_check::verdict::Level::{Causal, Eventual, Linearizable, Pram, Sequential};
 
-fn read(text: &str) -> Result<History, ImportError> {
-    read_all(text.as_bytes(), "book", &Options::default()).map(|mut all| all.remove(0))
-}
+use crate::common::read;
 
 /// A letter for each of linearizable, sequential, causal, PRAM and eventual: `y` if it holds, `n`
 /// if it is violated, and `?` if that is unknown.

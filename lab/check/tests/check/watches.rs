@@ -5,14 +5,9 @@
 
 use synod_check::budget::Budget;
 use synod_check::formats::{Options, read_all};
-use synod_check::history::History;
 use synod_check::watch::{GUARANTEES, check};
 
-fn history(text: &str) -> History {
-    read_all(text.as_bytes(), "test", &Options::default())
-        .unwrap_or_else(|error| panic!("{error}\n{text}"))
-        .remove(0)
-}
+use crate::common::history;
 
 /// The names of the guarantees that a history violates.
 fn broken(text: &str) -> Vec<&'static str> {

@@ -5,7 +5,7 @@
 //! | `GET /` | the page |
 //! | `GET /contents` | the protocols and the lessons |
 //! | `GET /story/NAME` | the script of a lesson |
-//! | `GET /run` | the *film*: the last steps of the simulated run that the flags named |
+//! | `GET /run` | the film of the simulated run that the flags named |
 //! | `POST /play` | the frames of the script in the request |
 //!
 //! Loopback keeps other machines out, but any site that is open in the user's browser can send

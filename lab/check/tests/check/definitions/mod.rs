@@ -3,8 +3,9 @@
 //! `generate` lets a store answer some calls, and may spoil a reply. `files` writes the history in
 //! one of the formats, and the checker reads and judges that text. The right verdict comes from the
 //! generated operations, by a brute force that shares no code with the checker: `store` for the
-//! levels with one order, `synod_check::brute` for the causal levels, and the verifier's `referee`
-//! for isolation. Where a level has no definition, the verdict must be unknown or implied.
+//! levels with one order, `synod_check::brute` for the causal levels, and the verifier's
+//! `isolation` for the weaker levels of transactions. Where a level has no definition, the verdict
+//! must be unknown or implied.
 //!
 //! `SYNOD_HISTORIES` sets the number of histories for each model.
 
@@ -27,7 +28,7 @@ use synod_check::verdict::{Level, Verdict};
 use self::files::Format;
 use self::generate::{Case, accesses};
 use self::store::{Ending, Op, events, has_order, int, list, revision};
-use crate::planted::verifier::referee;
+use crate::planted::verifier::isolation;
 
 /// For each of the 14 models. Debug builds are slow, and take a sample.
 const HISTORIES: u64 = if cfg!(debug_assertions) { 400 } else { 4_000 };
@@ -131,7 +132,7 @@ fn as_register(case: &Case, op: &Op) -> Option<(String, Option<Json>, Option<Jso
     Some((op.key.to_string(), read, written))
 }
 
-/// The case as a history of plain registers or of transactions, for the referees that take one.
+/// The case as a history of plain registers or of transactions, for `brute` and `isolation`.
 fn plain_history(case: &Case) -> Option<History> {
     let mut builder = Builder::new("case", "none", case.model);
     for op in case.ops.iter().filter(|op| op.ending != Ending::Failed) {
@@ -259,8 +260,10 @@ fn allowed(case: &Case, level: Level, sequential: bool, plain: Option<&History>)
     let defined = match (level, case.model, plain) {
         (Level::Sequential, ..) => sequential,
         (Level::Linearizable | Level::Serializable, ..) => is_ordered(case, level, false),
-        (Level::RepeatableRead, Bank, _) => is_ordered(case, Level::Serializable, false),
-        (_, ListAppend | TxnRegister, Some(history)) => referee::holds(history, level),
+        (Level::RepeatableRead, ..) => is_ordered(case, Level::Serializable, false),
+        (_, ListAppend | TxnRegister, Some(history)) => {
+            isolation::holds(history, level).expect("it is small")
+        }
         (Level::Eventual, Set | Counter, _) => converges(case),
         // `brute` takes a write of unknown outcome for the source of every read of its value.
         (Level::Eventual, ..) if is_ordered(case, Level::Linearizable, false) => true,
@@ -298,7 +301,7 @@ fn has_session_snapshots(case: &Case) -> Option<bool> {
         op.reply = [list(&op.reply), vec![read, Json::Null]].concat().into();
     }
     let history = plain_history(&Case { ops, watch: None, ..*case })?;
-    Some(referee::holds(&history, Level::SnapshotIsolation))
+    isolation::holds(&history, Level::SnapshotIsolation)
 }
 
 /// Checks one case, and returns its verdict on linearizability.
@@ -389,6 +392,29 @@ fn sweep(model: ModelKind) {
     println!("{}: {holding} hold, {violated} are violated, {unknown} are unknown", model.name());
     assert_eq!(wrong, 0, "wrong verdicts");
     assert!(holding.min(violated) * 20 > verdicts.len() && unknown * 50 < verdicts.len());
+}
+
+/// If nothing is declared, each syntax of a history gives the same model and the same verdicts.
+#[test]
+fn the_syntax_changes_nothing_that_is_inferred() {
+    for (model, _) in ModelKind::ALL {
+        // Only our lines can hold etcd's requests, and they show versions only if that is declared.
+        if matches!(model, ModelKind::Etcd | ModelKind::Versioned) {
+            continue;
+        }
+        for seed in 0..100 {
+            let mut case = generate::case(model, Format::Log, seed);
+            // Reads alone suggest a register, whose initial value depends on whether it has a key.
+            if case.ops.iter().all(|op| op.f == "read") {
+                continue;
+            }
+            let results = [Format::Log, Format::Edn, Format::Events, Format::Lines].map(|format| {
+                case.format = format;
+                crate::workloads::syntaxes::inferred(&files::write(&case))
+            });
+            assert!(results.iter().all(|one| *one == results[0]), "{results:?}: {:?}", case.ops);
+        }
+    }
 }
 
 macro_rules! sweeps {

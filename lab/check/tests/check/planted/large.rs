@@ -1,8 +1,5 @@
 //! Violations planted into histories of a hundred thousand operations are found, and explained with
 //! at most ten operations.
-//!
-//! A simulated store generates a correct history, and a `Plant` then changes it in one place, as a
-//! faulty store would. Debug builds are slow, and take shorter histories.
 
 use synod_check::budget::Budget;
 use synod_check::explain::shrink::READABLE_MAX;
@@ -11,6 +8,7 @@ use synod_check::verdict::{Evidence, Level, Verdict};
 use synod_check::workload::{Plant, Store, Workload};
 use synod_check::{causal, sequential};
 
+/// Debug builds are slow, and take shorter histories.
 const OPERATIONS: usize = if cfg!(debug_assertions) { 5_000 } else { 100_000 };
 
 /// The violated levels among the sequential and the causal ones. All must be decided.
@@ -61,38 +59,15 @@ fn assert_found(plant: Plant, levels: &[Level]) {
     }
 }
 
-/// A stale read, in which a process returns to a value that it has seen replaced, violates
-/// monotonic reads and the levels above it.
+/// Each plant violates sequential consistency. Two of them also violate a session guarantee, and
+/// the levels above it.
 #[test]
-fn a_stale_read_is_found() {
-    assert_found(
-        Plant::StaleRead,
-        &[Level::Sequential, Level::Causal, Level::Pram, Level::MonotonicReads],
-    );
-}
-
-/// A lost update, in which two compare-and-sets of the same value both succeed, violates sequential
-/// consistency.
-#[test]
-fn a_lost_update_is_found() {
+fn each_plant_is_found() {
+    let above = [Level::Sequential, Level::Causal, Level::Pram];
+    assert_found(Plant::StaleRead, &[&above[..], &[Level::MonotonicReads]].concat());
+    assert_found(Plant::ReorderedSession, &[&above[..], &[Level::MonotonicWrites]].concat());
     assert_found(Plant::LostUpdate, &[Level::Sequential]);
-}
-
-/// A split brain, in which two halves of the processes use separate copies of the store for a
-/// while, violates sequential consistency.
-#[test]
-fn a_split_brain_is_found() {
     assert_found(Plant::SplitBrain, &[Level::Sequential]);
-}
-
-/// A reordered session, in which one process sees the writes of another out of order, violates
-/// monotonic writes and the levels above it.
-#[test]
-fn a_reordered_session_is_found() {
-    assert_found(
-        Plant::ReorderedSession,
-        &[Level::Sequential, Level::Causal, Level::Pram, Level::MonotonicWrites],
-    );
 }
 
 /// The history of each simulated store has the levels that the store guarantees, and violates the

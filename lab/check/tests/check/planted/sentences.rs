@@ -1,6 +1,5 @@
 //! The exact sentences for small histories in which a wrong one is tempting.
 
-use synod_check::formats::{Options, read_all};
 use synod_check::history::History;
 use synod_check::verdict::Level;
 
@@ -25,7 +24,7 @@ pub(crate) fn history(operations: &[&str]) -> History {
         );
         text.push('\n');
     }
-    read_all(text.as_bytes(), "case", &Options::default()).expect("a history").remove(0)
+    crate::common::history(&text)
 }
 
 /// The explanation of a level, which the verifier accepts.
@@ -104,6 +103,15 @@ fn a_stack_names_its_pushes_and_pops() {
     says(&operations, Level::Linearizable, sentence);
 }
 
+/// A correct read of a queue is not made to look wrong by removing the enqueue of its element.
+#[test]
+fn a_correct_read_of_a_queue_is_not_accused() {
+    let queue = history(&["0 enqueue 1 0 1", "0 read 1 2 3", "0 enqueue 2 4 5", "0 dequeue 2 6 7"]);
+    let mut cited = explanations(&queue).remove(0).evidence.operations;
+    cited.sort_unstable();
+    assert_eq!(cited, [0, 2, 3]);
+}
+
 /// A transaction that first loads all rows does not change the name of an anomaly.
 #[test]
 fn anomalies_keep_their_names_after_a_load() {
@@ -168,6 +176,9 @@ fn assert_verified(logs: impl Iterator<Item = History>) {
                 "{}: {explanation:?}",
                 history.name
             );
+            // These logs need the search, which names no operations. A piece must be found.
+            let is_linearizability = explanation.level == Level::Linearizable;
+            assert!(explanation.evidence.sufficient || !is_linearizability, "{explanation:?}");
             verified += 1;
         }
     }

@@ -1,10 +1,12 @@
 //! Details of reading a history: the initial value, fractional times, gzip, the text format of the
 //! checker PolySI, and users' own names for operations.
 
+use std::io::Write;
+
+use flate2::{Compression, write::GzEncoder};
 use synod_check::formats::{Options, Reader, read_all};
 use synod_check::history::Datum;
 
-use super::syntaxes::gzip;
 use super::{events, holds, read};
 
 /// A register starts with nil, but the history of a single register starts with 0 by convention, as
@@ -60,6 +62,12 @@ fn fractional_times_keep_their_order() {
     let milliseconds =
         times(["1790000000000.5", "1790000000001", "1790000000002", "1790000000003"]);
     assert_eq!(milliseconds[1] - milliseconds[0], 500_000);
+}
+
+fn gzip(text: &str) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(text.as_bytes()).expect("memory");
+    encoder.finish().expect("memory")
 }
 
 /// Concatenated gzip files are one input; a truncated one is refused with its cause.

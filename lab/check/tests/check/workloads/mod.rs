@@ -8,7 +8,7 @@ mod convergence;
 mod inputs;
 mod isolation;
 mod logs;
-mod syntaxes;
+pub(crate) mod syntaxes;
 
 use synod_check::assessment::{Assessment, Recording, Requirement};
 use synod_check::bracket::Bracket;

@@ -1,8 +1,7 @@
 //! Verifies why a set is not eventually consistent.
 //!
 //! The level is about the end of the whole history, so no order of the cited operations is tried.
-//! Instead each rule checks its definition in the whole history. A read is *final* if no update of
-//! its set was still to come; only a final read must be complete.
+//! Instead each rule checks its definition in the whole history.
 
 use synod_check::history::{Call, Outcome};
 

@@ -1,11 +1,7 @@
 //! Verifies a sentence about a cycle of transactions: each dependency that it states, and the
 //! definition of its anomaly (Adya, Liskov and O'Neil 2000).
 //!
-//! A *dependency* is a reason why a transaction A must come before a transaction B:
-//! - a read dependency (`Why::ReadsFrom`): B read what A wrote;
-//! - an anti-dependency (`Why::Overwrites`): A *missed* a write of B, by reading an older version;
-//! - a write dependency (`Why::WriteOrder`): A's version of a key is older than B's;
-//! - real time, or the order within one process (its *session*).
+//! A sentence may state any dependency, real time, or the order of a session.
 //!
 //! A sentence is either one of a few fixed forms, or a chain of clauses with one dependency each.
 //! Every dependency must hold in the history, and each must end where the next begins. The kinds of

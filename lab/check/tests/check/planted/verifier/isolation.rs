@@ -1,31 +1,23 @@
-//! Decides an isolation level by its definition, for the *cited* transactions: those that an
-//! explanation shows.
+//! Decides an isolation level by its definition.
 //!
-//! For a handful of transactions, `referee` enumerates every execution that the level allows. For
-//! more, `Orders` searches for a serial order that explains all reads. That search is faster,
-//! because it visits each state only once. But it can decide only the levels that a serial order
-//! defines, and snapshot isolation, for which each transaction is split into its snapshot and its
-//! commit.
+//! `Orders` searches for a serial order that explains all reads. That also decides snapshot
+//! isolation, if each transaction is split into its snapshot and its commit. `views` has the rest.
 
 use synod_check::history::{Access, AccessKind, Call, History, Key, Operation, Value};
 use synod_check::verdict::Level;
 
 use super::orders::Orders;
 use super::template::{Term, accesses};
-use super::{Case, referee};
+use super::{Case, views};
 
-/// How many transactions the referee is given.
-const REFEREE_MAX: usize = 6;
+/// How many transactions are tried with all views.
+const WITH_VIEWS_MAX: usize = 6;
 
 /// How many transactions are tried in all orders.
 const TRANSACTIONS_MAX: usize = 20;
 
-/// Whether a history satisfies a level. It is `None` if there are too many transactions for the
-/// referee, and either too many for the search too, or the search cannot decide that level.
-pub(super) fn holds(history: &History, level: Level) -> Option<bool> {
-    if history.operations.len() <= REFEREE_MAX {
-        return Some(referee::holds(history, level));
-    }
+/// Whether a history satisfies a level; `None` if it has too many transactions.
+pub(crate) fn holds(history: &History, level: Level) -> Option<bool> {
     let all: Vec<Operation> =
         history.operations.iter().filter(|one| one.is_ok() || one.is_unknown()).cloned().collect();
     if all.len() > TRANSACTIONS_MAX {
@@ -50,7 +42,8 @@ pub(super) fn holds(history: &History, level: Level) -> Option<bool> {
                 all.iter().enumerate().flat_map(|(i, one)| halves(history, i, one)).collect();
             has_order(&halves, &|one, other| one % 2 == 0 && other == one + 1)
         }
-        _ => None,
+        _ if all.len() > WITH_VIEWS_MAX => None,
+        _ => Some(views::can_complete(history, level, &[], &Vec::from_iter(&all))),
     }
 }
 
@@ -108,10 +101,9 @@ impl Case<'_> {
         reads.any(|read| self.cited.iter().any(|&writer| self.misses_cause(read, writer)))
     }
 
-    /// Whether a read lacks the write of `writer`, although that is in its *causal past*: a path of
-    /// reads and of steps within one process leads from the writer to the reader. A list must have
-    /// every such element. A register may have a newer value instead, so the value that was read
-    /// must be causally older than the write.
+    /// Whether a read lacks the write of `writer`, although that is in its causal past. A list must
+    /// have every such element. A register may have a newer value instead, so the value that was
+    /// read must be causally older than the write.
     fn misses_cause(&self, read: Term, writer: u32) -> bool {
         // A transaction of unknown outcome may take effect after the later ones of its process.
         let step = |one: u32, other: u32| {

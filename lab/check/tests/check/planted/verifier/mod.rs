@@ -22,14 +22,14 @@
 mod containers;
 mod convergence;
 mod cycles;
-mod isolation;
+pub(crate) mod isolation;
 mod linearizable;
 mod orders;
-pub(crate) mod referee;
 mod registers;
 mod sets;
 mod template;
 mod transactions;
+mod views;
 mod weaker;
 
 use synod_check::explain::{self, piece};

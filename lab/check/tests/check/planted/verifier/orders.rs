@@ -1,7 +1,7 @@
 //! Tries all orders of a few operations on registers, sets, queues or stacks, or of a few
 //! transactions.
 //!
-//! A depth-first search *places* one operation after another, if its reply fits the state. If two
+//! A depth-first search places one operation after another, if its reply fits the state. If two
 //! orders place the same operations and reach the same state, only one is continued, but the cost
 //! is still exponential. The meaning of each call is written out here, and not taken from the
 //! checker's models.
@@ -20,7 +20,7 @@ use synod_check::history::{
 pub(super) const OPERATIONS_MAX: usize = 128;
 
 /// The content of each object; a register holds one element.
-type State = BTreeMap<Key, Vec<Value>>;
+pub(super) type State = BTreeMap<Key, Vec<Value>>;
 
 /// A set of operations, with a bit for each.
 type Placed = u128;
@@ -105,29 +105,14 @@ impl Orders<'_> {
         self.excuses.iter().copied().filter(|write| Some(write.completed) >= last_call).collect()
     }
 
-    /// Applies an access of a transaction; false if it is a read that contradicts the state.
-    fn access(&self, state: &mut State, access: &Access) -> bool {
-        let content = state.get(&access.key).cloned().unwrap_or_default();
-        let content = match &access.kind {
-            AccessKind::Read(read) => {
-                let current = content.first().copied().unwrap_or(self.history.initial);
-                return read.is_none_or(|read| read == current);
-            }
-            AccessKind::ReadList(read) => {
-                return read.as_ref().is_none_or(|read| read[..] == content);
-            }
-            AccessKind::Write(value) => vec![*value],
-            AccessKind::Append(value) => [&content[..], &[*value]].concat(),
-        };
-        state.insert(access.key, content);
-        true
-    }
-
     /// The state after an operation; `None` if its reply contradicts the state before it.
     fn step(&self, state: &State, operation: &Operation) -> Option<State> {
         let mut state = state.clone();
         if let Call::Txn(accesses) = &operation.call {
-            return accesses.iter().all(|access| self.access(&mut state, access)).then_some(state);
+            return accesses
+                .iter()
+                .all(|access| apply(self.history, &mut state, access))
+                .then_some(state);
         }
         let content = state.entry(operation.key).or_insert_with(|| match self.history.model {
             ModelKind::Register => vec![self.history.initial],
@@ -178,4 +163,22 @@ impl Orders<'_> {
         };
         possible.then_some(state)
     }
+}
+
+/// Applies an access of a transaction; false if it is a read that contradicts the state.
+pub(super) fn apply(history: &History, state: &mut State, access: &Access) -> bool {
+    let content = state.get(&access.key).cloned().unwrap_or_default();
+    let content = match &access.kind {
+        AccessKind::Read(read) => {
+            let current = content.first().copied().unwrap_or(history.initial);
+            return read.is_none_or(|read| read == current);
+        }
+        AccessKind::ReadList(read) => {
+            return read.as_ref().is_none_or(|read| read[..] == content);
+        }
+        AccessKind::Write(value) => vec![*value],
+        AccessKind::Append(value) => [&content[..], &[*value]].concat(),
+    };
+    state.insert(access.key, content);
+    true
 }

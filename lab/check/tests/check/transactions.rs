@@ -6,11 +6,12 @@
 //! key starts as nil. Names such as G2-item are those of Adya, Liskov and O'Neil (2000).
 
 use synod_check::budget::Budget;
-use synod_check::formats::{Options, read_all};
 use synod_check::history::History;
 use synod_check::transactions::{Anomaly, brief, next};
 use synod_check::verdict::{Level, Report, Verdict};
 use synod_check::{json, ladder};
+
+use crate::common::history as read;
 
 /// Transactions as Jepsen writes them, all called before the first is answered; `!` marks one that
 /// failed, `?` one of unknown outcome.
@@ -43,10 +44,6 @@ fn in_turn(transactions: &[&str]) -> History {
         }
     }
     read(&text)
-}
-
-fn read(text: &str) -> History {
-    read_all(text.as_bytes(), "case", &Options::default()).expect("a history").remove(0)
 }
 
 /// Checks all levels of a history, and returns the report. `strongest` must be the levels that hold

@@ -1,4 +1,0 @@
-//! Tests of transactions on known and on long histories. `definitions` has the random small ones.
-
-mod cases;
-mod long;
