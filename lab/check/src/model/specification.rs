@@ -433,7 +433,11 @@ fn replay(
     // For each process, the greatest position so far. Positions give the order of a session.
     let processes = if respects == Respects::Sessions { history.processes.len() } else { 0 };
     let mut latest_position = vec![0; processes];
+    let mut is_placed = vec![false; part.len()];
+    let is_whole = part.len() == history.operations.len();
     for &position in order {
+        let index = if is_whole { Ok(position as usize) } else { part.binary_search(&position) };
+        let is_new = index.is_ok_and(|index| !std::mem::replace(&mut is_placed[index], true));
         let operation = &history.operations[position as usize];
         let is_too_late = match respects {
             Respects::RealTime => {
@@ -448,7 +452,7 @@ fn replay(
             Respects::Nothing => false,
         };
         let has_failed = !operation.is_ok() && !operation.is_unknown();
-        if is_too_late || has_failed {
+        if !is_new || is_too_late || has_failed {
             return Err((position, Objection::Differs));
         }
         let key = if spans_keys { Key(0) } else { operation.key };
@@ -458,17 +462,12 @@ fn replay(
         compared.map_err(|objection| (position, objection))?;
     }
 
-    let mut placed = order.to_vec();
-    placed.sort_unstable();
-    let mut placed = placed.into_iter().peekable();
-    for &position in part {
-        let is_placed = placed.next_if_eq(&position).is_some();
+    for (&position, is_placed) in part.iter().zip(is_placed) {
         if !is_placed && history.operations[position as usize].is_ok() {
             return Err((position, Objection::Differs));
         }
     }
-    // An operation is left over if the order has it twice.
-    placed.next().map_or(Ok(()), |position| Err((position, Objection::Differs)))
+    Ok(())
 }
 
 #[cfg(test)]
