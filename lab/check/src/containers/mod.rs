@@ -21,8 +21,7 @@
 //! take returned.
 //!
 //! A check *declines* if it cannot decide a history, for example because a value is put twice. The
-//! caller then runs the general search over all orders, which can take exponential time. These
-//! checks are much faster.
+//! caller then runs the general search over all orders, which can take exponential time.
 
 mod checked;
 mod cover;

@@ -8,8 +8,7 @@
 //! | send | `[:send key message]` | `[:send key [offset message]]` |
 //! | poll | `[:poll]` | `[:poll {key [[offset message] ..]}]` |
 //!
-//! `Call` has no variants for logs, so these operations are stored as transactions on lists: a send
-//! as an append, and a poll as a read.
+//! `Call` has no variants for logs, so `crate::guarantees::records` stores them as transactions.
 //!
 //! An assignment (`assign` or `subscribe`) lists the keys that its process polls from then on. The
 //! check needs it, because the process may then continue at any offset. It is stored as a

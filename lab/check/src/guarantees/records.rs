@@ -1,7 +1,7 @@
 //! How the operations on a Kafka-style log are stored in a history.  `log` has the guarantees.
 //!
-//! A history has transactions on lists, but no offsets. So a message together with its offset is
-//! stored as one value, a *record*, such as `[3 "a"]` for the message "a" at offset 3.
+//! A history has no offsets. So a message together with its offset is stored as one value, a
+//! *record*, such as `[3 "a"]` for the message "a" at offset 3.
 //!
 //! - A send is a transaction with one access, an append. Its call appends the bare message, because
 //!   the offset is not yet known. Its reply appends the record.

@@ -1,6 +1,5 @@
 //! A configuration: a point that the [`search`](super::search) has reached.
 //!
-//! Many orders lead to the same configuration, and all of those can be continued in the same ways.
 //! The remembered configurations take most of the search's memory, so this type is kept small.
 //!
 //! Only the open entries have a bit. The others need none: those that have completed are all

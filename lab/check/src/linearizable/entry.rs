@@ -1,6 +1,4 @@
-//! The input and the result of a [`search`](super::search).
-//!
-//! The result names entries by their indexes in the input.
+//! The input and the result of a [`search`](super::search), which names entries by their indexes.
 
 use crate::history::Time;
 use crate::model::Model;

@@ -1,6 +1,4 @@
-//! Chooses the algorithm for one part of a history.
-//!
-//! [The parent module](super) lists the shortcuts.
+//! Chooses the algorithm for one part of a history. [`super`] lists the shortcuts.
 
 use std::fmt;
 

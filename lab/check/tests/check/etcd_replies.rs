@@ -53,8 +53,7 @@ fn an_id_that_is_granted_twice_hides_no_violation() {
     let line =
         |(at, request): (u64, _)| operation(2 * at, 2 * at + 1, request, r#"{"revision":1}"#);
     let lines: String = (0..).zip([GRANT, REVOKE, GRANT, REVOKE]).map(line).collect();
-    let wrong_count = r#"{"revision":1,"pairs":[],"count":1}"#;
-    let read = operation(10, 11, r#"{"range":{"key":"x"}}"#, wrong_count);
+    let read = operation(10, 11, r#"{"range":{"key":"x","revision":1}}"#, r#"{"error":"future"}"#);
     assert_eq!(decided(&[&lines, &read], "linearizable"), Some(false));
 }
 

@@ -283,8 +283,16 @@ pub(super) fn case(model: ModelKind, format: Format, seed: u64) -> Case {
             continue;
         };
         op.reply = reply;
-        let has_effect =
-            op.is_answered() || (op.ending == Ending::TimedOut && it.random.percent(70));
+        // A faulty store answers a transaction's last access from another state than the others.
+        if op.f == "txn" && it.random.percent(stale_percent) {
+            let other = list(&outcomes(model, &it.pick(&states), &op)[0].0);
+            op.reply[other.len() - 1] = other[other.len() - 1].clone();
+        }
+        let has_effect = it.random.percent(match op.ending {
+            Ending::Answered => 100,
+            Ending::TimedOut => 70,
+            Ending::Failed => stale_percent,
+        });
         states.push(if has_effect { after } else { state });
         ops.push(op);
     }
