@@ -125,11 +125,11 @@ impl Read<'_> {
         // Every write is newer than the initial value.
         let Some(source) = self.sources[self.index] else { return true };
         let writer = self.all[write].process;
-        if writer == self.all[source].process {
+        if writer == self.all[source].process && self.all[source].completed != NEVER {
             return in_program_order(self.all, source, write);
         }
-        // The two writes are by different processes. Only a read can order them, and this process
-        // knows only its own reads. So it must have made `write` itself, after seeing the source.
+        // Program order does not relate the two writes. Only a read can, and this process knows
+        // only its own reads. So it must have made `write` itself, after seeing the source.
         writer == self.process && self.has_seen_by(source, write)
     }
 

@@ -18,13 +18,13 @@ use super::interval::Interval;
 use super::sentences::{DEPENDS_ON_UNKNOWN_TAKES, not_empty, values_in_turn};
 use crate::explain::words;
 use crate::history::{History, Time};
-use crate::model::Priority;
+use crate::model::priority_of;
 
 /// Checks a priority queue. It declines if the verdict depends on what the takes of unknown outcome
 /// removed.
 pub(super) fn judge(history: &History, queue: &Container) -> Checked {
     let mut by_value: Vec<&Element> = queue.elements.iter().collect();
-    by_value.sort_by_cached_key(|element| Priority::of(history.value(element.value)));
+    by_value.sort_by_cached_key(|element| priority_of(history.value(element.value)));
     let mut cover = GrowingCover::over(moments_to_track(history, queue));
 
     let mut takes = Vec::with_capacity(by_value.len());

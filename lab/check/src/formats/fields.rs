@@ -5,7 +5,7 @@
 //! called `stop`, a completed operation has an unknown outcome, which agrees with everything. So a
 //! field is refused if it resembles a missing one, and other unknown fields get a warning.
 
-use super::form::{Form, Malformed};
+use super::form::{Form, Kind, Malformed};
 use crate::builder::Builder;
 
 /// The field names of one kind of object.
@@ -160,9 +160,17 @@ pub(super) fn check_request(
     check(builder, schema, object)
 }
 
-/// Warns of each field among `names` that an object has, because nothing compares it there.
-pub(super) fn warn_of_uncompared(builder: &mut Builder, object: &Form<'_>, names: &[&str]) {
-    for name in names.iter().filter(|name| object.get_some(name).is_some()) {
+/// Warns of each field of an object that nothing compares there.
+pub(super) fn warn_of_uncompared(
+    builder: &mut Builder,
+    object: &Form<'_>,
+    is_uncompared: impl Fn(&str) -> bool,
+) {
+    for (key, value) in object.map().unwrap_or_default() {
+        let Some(name) = key.name().filter(|name| is_uncompared(name) && value.kind != Kind::Nil)
+        else {
+            continue;
+        };
         let message = format!(
             "the field {name:?} does not belong to this kind of reply, and was not compared"
         );
@@ -176,9 +184,8 @@ pub(super) fn check_reply(
     object: &Form<'_>,
     compared: &[&str],
 ) -> Result<(), Malformed> {
-    for name in REPLY.names.iter().filter(|name| !compared.contains(name)) {
-        warn_of_uncompared(builder, object, &[name]);
-    }
+    let is_uncompared = |name: &str| !compared.contains(&name) && REPLY.names.contains(&name);
+    warn_of_uncompared(builder, object, is_uncompared);
     check(builder, &REPLY, object)
 }
 

@@ -87,9 +87,7 @@ impl Malformed {
 impl<'a> Form<'a> {
     /// The value of a map's first key with this name. `None` if this is not a map.
     pub fn get(&self, name: &str) -> Option<&Form<'a>> {
-        // Many names have the same length, and their first bytes spare a call of `memcmp`.
-        let is_it = |key: &str| key.as_bytes().first() == name.as_bytes().first() && key == name;
-        let (_, value) = self.map()?.iter().find(|(key, _)| key.name().is_some_and(is_it))?;
+        let (_, value) = self.map()?.iter().find(|(key, _)| key.name() == Some(name))?;
         Some(value)
     }
 

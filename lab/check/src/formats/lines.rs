@@ -211,9 +211,11 @@ impl<'a> LineBuffer<'a> {
         let common = self.parse_common_fields(object, line)?;
         let request = object.get_some("request");
         if common.status == Status::Ok {
-            let uncompared: &[&str] =
-                if request.is_some() { &["error", "value", "result"] } else { &["error", "reply"] };
-            fields::warn_of_uncompared(&mut self.builder, object, uncompared);
+            fields::warn_of_uncompared(&mut self.builder, object, |name| match name {
+                "value" | "result" => request.is_some(),
+                "reply" => request.is_none(),
+                _ => name == "error",
+            });
         }
         match request {
             Some(request) => self.add_etcd_operation(common, request, object.get_some("reply")),

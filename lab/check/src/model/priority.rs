@@ -8,29 +8,22 @@ use super::Model;
 use super::stack::pop_or_peek;
 use crate::history::{Call, Datum, History, Reply, Value};
 
-/// Sorts like an element of a priority queue.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Priority<'a> {
-    /// The nearest `f64`, as an integer that sorts like it. The datum orders large integers that
-    /// have the same one.
-    Number(i64, &'a Datum),
-    Other(&'a Datum),
-}
+/// Sorts like an element of a priority queue. The integer sorts like the nearest `f64` of a number,
+/// and is `i64::MAX` for anything else. The datum orders the elements that have the same integer.
+pub(crate) type Priority<'a> = (i64, &'a Datum);
 
-impl Priority<'_> {
-    pub(crate) fn of(element: &Datum) -> Priority<'_> {
-        let number = match element {
-            Datum::Int(number) => Some(*number as f64),
-            // A decimal is stored as its text. A text that spells an integer was in quotes.
-            Datum::Text(text) if text.parse::<i64>().is_err() => text.parse().ok(),
-            _ => None,
-        };
-        let Some(number) = number.filter(|number: &f64| number.is_finite()) else {
-            return Priority::Other(element);
-        };
-        let magnitude = number.abs().to_bits().cast_signed();
-        Priority::Number(if number < 0.0 { -magnitude } else { magnitude }, element)
-    }
+pub(crate) fn priority_of(element: &Datum) -> Priority<'_> {
+    let number = match element {
+        Datum::Int(number) => Some(*number as f64),
+        // A decimal is stored as its text. A text that spells an integer was in quotes.
+        Datum::Text(text) if text.parse::<i64>().is_err() => text.parse().ok(),
+        _ => None,
+    };
+    let Some(number) = number.filter(|number: &f64| number.is_finite()) else {
+        return (i64::MAX, element);
+    };
+    let magnitude = number.abs().to_bits().cast_signed();
+    (if number < 0.0 { -magnitude } else { magnitude }, element)
 }
 
 /// One priority queue, empty at first.
@@ -43,7 +36,7 @@ impl PriorityQueue {
     /// A queue that ranks the values of this history.
     pub fn new(history: &History) -> PriorityQueue {
         let mut ascending: Vec<u32> = (0..history.values.len() as u32).collect();
-        ascending.sort_by_cached_key(|&value| Priority::of(history.values.get(value)));
+        ascending.sort_by_cached_key(|&value| priority_of(history.values.get(value)));
         let mut rank = vec![0; ascending.len()];
         for (position, value) in ascending.into_iter().enumerate() {
             rank[value as usize] = position as u32;

@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 
 use super::kv::text;
-use super::priority::Priority;
+use super::priority::{Priority, priority_of};
 use super::stack::sorted;
 use crate::explain::words;
 use crate::history::{
@@ -193,7 +193,7 @@ impl<'a> Object<'a> {
             (Object::Stack(stack), Call::Dequeue) => next(stack.pop()),
 
             (Object::PriorityQueue(queue), Call::Enqueue(element)) => {
-                queue.push(Reverse((Priority::of(history.value(*element)), *element)));
+                queue.push(Reverse((priority_of(history.value(*element)), *element)));
                 Answer::Done
             }
             (Object::PriorityQueue(queue), Call::Read) if wants_all => {

@@ -89,3 +89,10 @@ fn the_examples_get_their_verdicts_and_their_strongest_level() {
         assert_eq!(report.strongest(), Some(strongest), "{name}");
     }
 }
+
+#[test]
+fn a_write_that_timed_out_precedes_what_its_process_does_after_reading_it() {
+    let text = "0 :invoke :write 1\n0 :info :write 1\n0 :invoke :read nil\n0 :ok :read 1
+        0 :invoke :write 2\n0 :ok :write 2\n0 :invoke :read nil\n0 :ok :read 1\n";
+    assert_eq!(brute::holds(&common::history(text), Level::ReadYourWrites), Some(false));
+}
