@@ -125,7 +125,8 @@ impl Read<'_> {
         // Every write is newer than the initial value.
         let Some(source) = self.sources[self.index] else { return true };
         let writer = self.all[write].process;
-        if writer == self.all[source].process && self.all[source].completed != NEVER {
+        let may_be_overtaken = source < write && self.all[source].completed == NEVER;
+        if writer == self.all[source].process && !may_be_overtaken {
             return in_program_order(self.all, source, write);
         }
         // Program order does not relate the two writes. Only a read can, and this process knows

@@ -1,6 +1,5 @@
-//! The result of matching a violation of linearizability against the known patterns of a model.
-//!
-//! The modules `register` and `set` produce a description, and `sentence` turns it into evidence.
+//! The result of matching a violation of linearizability against the known patterns of a model, by
+//! `register` or `set`. `sentence` turns it into evidence.
 
 use crate::verdict::Edge;
 
