@@ -7,7 +7,8 @@
 //! both to agree on random histories.
 //!
 //! It takes at most [`OPERATIONS_MAX`] reads, writes and compare-and-sets of registers. The causal
-//! levels and the session guarantees also need the written values to be unique.
+//! levels and the session guarantees also need the written values to be unique. An operation is
+//! named by its index in `all`, which is in the order of invocation.
 //!
 //! - `operations` converts the history, and decides the operations of unknown outcome.
 //! - `replay` has linearizability, sequential consistency and pipelined memory (PRAM).
@@ -74,7 +75,7 @@ pub fn last_reads_agree(history: &History) -> Option<bool> {
 }
 
 /// Eventual consistency: every value that was read was written, and the processes' last reads of a
-/// key agree. Only reads *at rest* count, which began after all writes of their key had completed.
+/// key agree. Only reads at rest count.
 fn is_eventual(history: &History, all: &[RegisterOperation]) -> bool {
     // A compare-and-set of unknown outcome may expect a value that was never written, and simply
     // not have happened. `settle_unknown` drops it, unless its own value was read.

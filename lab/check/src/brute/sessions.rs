@@ -1,15 +1,9 @@
 //! The four session guarantees (Terry et al., PDIS 1994), as `causal::session` defines them for
 //! histories, for the brute-force checker in the parent module.
 //!
-//! Each guarantee names writes that a read must not miss. The read violates it if such a write is
-//! *newer* than the read's *source*, which is the write that it returned. A write is newer if the
-//! reading process can tell, from program order and its own reads, that it came after the source.
-//! For example, a process writes 1 and then 2, and then reads 1: its own write of 2 is newer, so it
-//! does not read its writes. Every condition is evaluated by scanning the operations.
+//! Every condition is evaluated by scanning the operations.
 //!
-//! An operation is named by its index in `all`, which is in the order of invocation. So within one
-//! process, a smaller index is earlier in *program order*. A process has *seen* a write if it has
-//! read that write, or a later write of the same writer.
+//! A process has *seen* a write if it has read that write, or a later write of the same writer.
 
 use super::causality::CausalOrder;
 use super::operations::{RegisterOperation, in_program_order, sources};
@@ -36,7 +30,7 @@ pub(super) fn holds(history: &History, all: &[RegisterOperation], level: Level) 
         _ => match CausalOrder::of(history, all) {
             Some(causal) => reads.any(|read| read.misses_causal_write(&causal)),
             // Causality has a cycle. To leave a process again, a cycle must lead from a read to a
-            // later write of that process. Only *writes follow reads* is about that order.
+            // later write of that process. Only writes follow reads is about that order.
             None => true,
         },
     };
@@ -131,11 +125,12 @@ impl Read<'_> {
         // Every write is newer than the initial value.
         let Some(source) = self.sources[self.index] else { return true };
         let writer = self.all[write].process;
-        if writer == self.all[source].process {
+        let may_be_overtaken = source < write && self.all[source].completed == NEVER;
+        if writer == self.all[source].process && !may_be_overtaken {
             return in_program_order(self.all, source, write);
         }
-        // The two writes are by different processes. Only a read can order them, and this process
-        // knows only its own reads. So it must have made `write` itself, after seeing the source.
+        // Program order does not relate the two writes. Only a read can, and this process knows
+        // only its own reads. So it must have made `write` itself, after seeing the source.
         writer == self.process && self.has_seen_by(source, write)
     }
 

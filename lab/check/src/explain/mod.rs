@@ -1,11 +1,11 @@
-//! Explains why a level fails: finds a small violating part of the history, and describes it. A
-//! *level* is a consistency level, such as linearizability, and a *finding* is the verdict on one
-//! level.
+//! Explains why a level fails: finds a small violating part of the history, and describes it.
 //!
 //! An explanation has a *headline*, which is one sentence; the *cited* operations, which prove the
 //! violation; and the *steps* of the contradiction, each of which puts one operation before
-//! another. A checker supplies them as *evidence*, which names each operation by its *position* in
-//! the history. This file lays them out as text. The other modules supply the parts:
+//! another. A checker supplies *suspects*: a few operations that take part in a contradiction. A
+//! *pattern* is a common way to be wrong that has a sentence of its own, such as a stale read. A
+//! *trial* is a check of what remains after a removal. This file lays them out as text. The other
+//! modules supply the parts:
 //!
 //! - [`shrink`] finds the operations for causal levels and sequential consistency, and [`piece`]
 //!   for linearizability where only a search could decide it.

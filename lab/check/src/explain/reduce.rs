@@ -2,9 +2,8 @@
 //! list of operations, as long as the rest still fails the check.
 //!
 //! This is a simple form of delta debugging (Zeller and Hildebrandt, 2002). Of eight operations, it
-//! tries to remove each half, then each pair, then each single operation. Every attempt is a
-//! *trial*: a whole check of the remaining operations. A list of n items needs about 2n trials if
-//! nothing can be removed, and far fewer if large chunks can.
+//! tries to remove each half, then each pair, then each single operation. A list of n items needs
+//! about 2n trials if nothing can be removed, and far fewer if large chunks can.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -58,7 +57,7 @@ pub(crate) fn remove_chunks<T>(
 
 /// Works like [`remove_chunks`], but retries single items until none can be removed. An item that
 /// had to stay in one sweep may become removable once a later item is gone.
-pub(super) fn minimize<T>(
+pub(crate) fn minimize<T>(
     list: &mut Vec<T>,
     mut try_remove: impl FnMut(&mut Vec<T>, Range<usize>) -> bool,
 ) {

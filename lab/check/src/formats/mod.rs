@@ -17,9 +17,13 @@
 //! of `Format` with other formats, because a new variant of that public enum would break the
 //! programs that match on it.
 //!
-//! The *model* of a history is the kind of object under test, such as a register or a queue. Two
-//! kinds of tests, or *workloads*, have no model: Kafka-style logs, and services that echo each
-//! request. A `Recording` is a history together with its workload, and so can hold those too.
+//! Two workloads have no model: Kafka-style logs, and services that echo each request. A
+//! `Recording` is a history together with its workload, and so can hold those too.
+//!
+//! An *event* is the invocation or the completion of an operation, and its *function* is what it
+//! does, such as `read`. Jepsen writes events in *EDN*, Clojure's notation for data. A *form* is a
+//! parsed JSON or EDN value. A *raw* value still has the structure of its text. A history is
+//! *keyed* if its values are `[key value]`. Times are converted to integers, called *ticks*.
 //!
 //! An input passes through these stages:
 //!
@@ -83,7 +87,6 @@ use std::io::{BufRead, BufReader, Cursor, Read};
 use crate::history::History;
 use crate::recording::Recording;
 use detect::HEAD_BYTES;
-use encoding::{Decoded, Encoding};
 use form::Notation;
 use options::ReadPlan;
 
@@ -184,16 +187,8 @@ impl Reader {
             rest = Box::new(gzip::decompressed(Cursor::new(head).chain(rest)));
             head = read_head(&mut rest)?;
         }
-        let encoding = Encoding::of(&head);
-        // `mark` is the length of the byte-order mark. UTF-8 without one needs no decoding.
-        let is_plain_utf8 = encoding == Encoding::Utf8 { mark: 0 };
-        if !is_plain_utf8 {
-            let mut whole = Cursor::new(head).chain(rest);
-            // The byte-order mark was found in the head, so it can be skipped without a read.
-            whole.consume(encoding.mark_bytes());
-            rest = Box::new(Decoded::new(whole, encoding));
-            head = read_head(&mut rest)?;
-        }
+        rest = encoding::decoded(head, rest);
+        head = read_head(&mut rest)?;
         self.read_text(head, rest, name, sink)
     }
 

@@ -1,13 +1,7 @@
 //! Runs the [`search`](super::search) on a history, with the model that the history names.
 //!
-//! The search tries the orders of the operations until one explains all replies. It is generic over
-//! the *model*, the sequential specification of the object, and knows only its own list of
-//! *entries*: the operations that took effect, or may have. This file builds that list, and
-//! translates the result into a verdict that names positions in the history.
-//!
-//! The search goes through the completions of the entries in order of time. It *passes* a
-//! completion once it has an order that contains that entry. If no order gets past some completion,
-//! the search is *stuck* at that entry, and the history is not linearizable.
+//! The search is generic over the model, and knows only its own list of entries. This file builds
+//! that list, and translates the result into a verdict that names positions in the history.
 
 use std::collections::BTreeSet;
 
@@ -274,7 +268,8 @@ mod tests {
         search_part(&history, &all, &Budget::default())
     }
 
-    /// An expiry deletes all keys of its lease at once, permanently, and deletes no other key.
+    /// An expiry deletes all keys of its lease at once, permanently, and deletes no other key. A
+    /// refusal shows that it has happened.
     #[test]
     fn a_lease_may_expire_unrecorded() {
         let holds = |exchanges: &[(&str, &str)]| verdict(exchanges).decided();
@@ -295,5 +290,12 @@ mod tests {
         assert_eq!(holds(&[grant, put, gone, put]), Some(false));
         assert_eq!(holds(&[grant, put, put_b, b_gone, found]), Some(false));
         assert_eq!(holds(&[grant, put, detach, gone]), Some(false));
+        for request in [put.0, r#"{"lease_revoke":{"id":7}}"#] {
+            let refused = (request, r#"{"error":"lease"}"#);
+            assert_eq!(holds(&[grant, refused]), Some(true));
+            assert_eq!(holds(&[grant, put, refused, gone]), Some(true));
+            assert_eq!(holds(&[grant, put, refused, found]), Some(false));
+            assert_eq!(holds(&[grant, refused, put]), Some(false));
+        }
     }
 }

@@ -6,8 +6,7 @@
 //! the reads {1} and {1, 2} give the order: add 1, read {1}, add 2, read {1, 2}. The reads {1} and
 //! {2} contradict each other.
 //!
-//! The result is a single *block*: a group of operations, each with a position, in which equal
-//! positions may have any order. [`blocks`](super::blocks) has the rest of the algorithm, which
+//! The result is a single block. [`blocks`](super::blocks) has the rest of the algorithm, which
 //! checks the positions against real time.
 
 use foldhash::fast::FixedState;
@@ -84,8 +83,8 @@ pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplac
     Ok(Placement { members, blocks: 1 })
 }
 
-/// Finds the added elements and the reads. If this algorithm does not apply, it *declines* with the
-/// reason, and a slower algorithm decides.
+/// Finds the added elements and the reads. If this algorithm does not apply, it declines with the
+/// reason.
 fn collect<'a>(history: &'a History, part: &[u32]) -> Result<(Elements, Vec<Read<'a>>), Unplaced> {
     let mut elements = Elements::default();
     let mut reads = Vec::new();

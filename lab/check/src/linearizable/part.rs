@@ -1,8 +1,4 @@
-//! Chooses the algorithm for one *part* of a history: the operations of one key, or all operations
-//! if they span keys.
-//!
-//! Most models have a *shortcut*, which is fast but applies only to some histories. If it declines,
-//! the exponential search decides. [The parent module](super) lists the shortcuts.
+//! Chooses the algorithm for one part of a history. [`super`] lists the shortcuts.
 
 use std::fmt;
 

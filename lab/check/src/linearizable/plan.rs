@@ -1,8 +1,8 @@
 //! Prepares a history for the [`search`](super::search), so that its inner loop only reads arrays.
 //!
-//! An *entry* is an operation, named by its index in the search's input. The plan adds three terms:
+//! The plan adds three terms:
 //! - A *stage* is an index into the completions, in order of time. At stage k the search has passed
-//!   k completions, and the entries that are in progress at the next one are *open*.
+//!   k completions, and the entries that are in progress at the next one are open.
 //! - A *slot* is the bit that says whether an open entry has been placed in the order. It is reused
 //!   after the entry's completion, so a million entries of five clients need only about five slots.
 //! - A *class* is a set of entries with the same call and reply. They behave alike in every state,
@@ -23,9 +23,8 @@ use crate::verdict::Limit;
 /// stays open for ever. With more, the search gives up at once, and reports the memory limit.
 pub const OPEN_MAX: usize = 1024;
 
-/// With more entries than this the search does not look ahead. The *look-ahead* abandons an order
-/// as soon as the next read has become impossible. To know that, it may examine every change for
-/// every read, which in a long history would cost more than it saves.
+/// With more entries than this the search does not look ahead. The look-ahead may examine every
+/// change for every read, which in a long history would cost more than it saves.
 const LOOK_AHEAD_ENTRIES_MAX: usize = 20_000;
 
 /// Stands for no stage. It is greater than every stage.

@@ -13,17 +13,17 @@ pub struct KeyValue<'a> {
     pub history: &'a History,
 }
 
+/// A value as a text: nil is empty, and a number or a flag is spelled out.
+pub(super) fn text(history: &History, value: Value) -> String {
+    match history.value(value) {
+        Datum::Nil => String::new(),
+        other => other.to_string(),
+    }
+}
+
 // `starts_with` and `equals` do not call `text`, which allocates. They run at almost every step of
 // the search for an order of the operations.
 impl KeyValue<'_> {
-    /// A value as a text: nil is empty, and a number or a flag is spelled out.
-    fn text(&self, value: Value) -> String {
-        match self.history.value(value) {
-            Datum::Nil => String::new(),
-            other => other.to_string(),
-        }
-    }
-
     fn starts_with(&self, value: Value, prefix: &str) -> bool {
         match self.history.value(value) {
             Datum::Nil => prefix.is_empty(),
@@ -47,23 +47,23 @@ impl Model for KeyValue<'_> {
     type State = Box<str>;
 
     fn initial(&self) -> Box<str> {
-        self.text(self.history.initial).into()
+        text(self.history, self.history.initial).into()
     }
 
-    /// The state after the call; `None` if the call or its reply is impossible in `state`. A
-    /// `reply` of `None` means that the outcome is unknown.
     fn step(&self, state: &Box<str>, call: &Call, reply: Option<&Reply>) -> Option<Box<str>> {
         match (call, reply) {
             (Call::Read, Some(Reply::Value(read))) if !self.equals(*read, state) => None,
             // The read returned the current text, or its result was not recorded.
             (Call::Read, _) => Some(state.clone()),
-            (Call::Write(value), _) => Some(self.text(*value).into()),
-            (Call::Append(value), _) => Some((state.to_string() + &self.text(*value)).into()),
+            (Call::Write(value), _) => Some(text(self.history, *value).into()),
+            (Call::Append(value), _) => {
+                Some((state.to_string() + &text(self.history, *value)).into())
+            }
             (Call::Delete, _) => Some("".into()),
             // The comparison holds, so the reply "false" is wrong.
             (Call::Cas { expected, new }, _) if self.equals(*expected, state) => match reply {
                 Some(Reply::Flag(false)) => None,
-                _ => Some(self.text(*new).into()),
+                _ => Some(text(self.history, *new).into()),
             },
             // The comparison fails, so the text stays. The reply must be "false" or unknown.
             (Call::Cas { .. }, None | Some(Reply::Flag(false))) => Some(state.clone()),
@@ -81,13 +81,11 @@ impl Model for KeyValue<'_> {
         }
     }
 
-    /// Whether `call` is a *reset* for the read that got `reply`: it replaces the text with a
-    /// prefix of the text that was read. For example, a put of "b" is a reset for a read of "bc".
-    /// The search keeps a state that `can_lead_to` rejects as long as a reset can still follow.
+    /// Whether `call` is a reset: it replaces the text with a prefix of the text that was read.
     fn resets_to(&self, call: &Call, _: &Call, reply: &Reply) -> bool {
         match (call, reply) {
             (Call::Write(value) | Call::Cas { new: value, .. }, Reply::Value(read)) => {
-                self.starts_with(*read, &self.text(*value))
+                self.starts_with(*read, &text(self.history, *value))
             }
             (Call::Read | Call::Append(_), _) => false,
             // A deletion leaves the empty text, which is a prefix of every text. For any other call
@@ -96,14 +94,12 @@ impl Model for KeyValue<'_> {
         }
     }
 
-    /// The bytes on the heap, which count towards the memory limit of the search.
     fn held(state: &Self::State) -> usize {
         state.len()
     }
 
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
-        // The search places these calls as soon as their reply fits, and tries no other position. A
-        // compare-and-set that is answered "false" would qualify too. Leaving it out costs the
+        // A compare-and-set that is answered "false" would qualify too. Leaving it out costs the
         // search time, but changes no verdict.
         matches!(call, Call::Read)
     }

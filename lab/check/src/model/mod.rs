@@ -1,10 +1,11 @@
 //! Models: the sequential specifications against which histories are checked.
 //!
 //! A model says how an object behaves when operations run one at a time. It has an initial state,
-//! and a *step* that leads from a state, by a call and its reply, to the next state. If the object
-//! could not have given that reply, there is no next state. As in the checker Porcupine, that is
-//! all a model must define. The *search* looks for an order of the operations in which every step
-//! is possible, and the other methods of [`Model`] help it to save time and memory.
+//! and a *transition*, [`Model::step`], that leads from a state, by a call and its reply, to the
+//! next state. If the object could not have given that reply, there is no next state. As in the
+//! checker Porcupine, that is all a model must define. The search looks for an order of the
+//! operations in which every transition is possible, and the other methods of [`Model`] help it to
+//! save time and memory.
 //!
 //! An order that the search or a shortcut finds for a built-in model is replayed through
 //! `specification.rs`, which computes every reply, before the verdict is that a level holds.
@@ -73,8 +74,8 @@ pub use counter::Counter;
 pub use kv::KeyValue;
 pub use lists::Transactions;
 pub use mutex::Mutex;
-pub(crate) use priority::Priority;
 pub use priority::PriorityQueue;
+pub(crate) use priority::priority_of;
 pub use queue::Queue;
 pub use register::Register;
 pub use set::Set;
@@ -118,7 +119,7 @@ pub trait Model: Sync {
         true
     }
 
-    /// Whether `call` is a *reset* for `read`: it can make `reply` reachable from a state for which
+    /// Whether `call` is a reset for `read`: it can make `reply` reachable from a state for which
     /// [`Model::can_lead_to`] is false. For example, a write of "b" is a reset for a read of "bc".
     ///
     /// Here too, `true` is always safe.

@@ -8,9 +8,11 @@
 //! Three replies cannot be computed, and are taken from the history if they are allowed: the
 //! element that leaves an unordered queue, a fencing token, and the first read of a bank.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 
-use super::priority::Priority;
+use super::kv::text;
+use super::priority::{Priority, priority_of};
 use super::stack::sorted;
 use crate::explain::words;
 use crate::history::{
@@ -30,8 +32,7 @@ enum Object<'a> {
     Queue(VecDeque<Value>),
     /// The top element is last.
     Stack(Vec<Value>),
-    /// The least element is first. The position of its insertion keeps equal elements apart.
-    PriorityQueue(BTreeMap<(Priority<'a>, u32), Value>),
+    PriorityQueue(BinaryHeap<Reverse<(Priority<'a>, Value)>>),
     /// How often each element is inside, and the number of dequeues of unknown outcome. Those have
     /// taken elements, but only a later reply shows which.
     Bag(BTreeMap<Value, usize>, usize),
@@ -91,7 +92,7 @@ impl<'a> Object<'a> {
             },
             ModelKind::Queue => Object::Queue(VecDeque::new()),
             ModelKind::Stack => Object::Stack(Vec::new()),
-            ModelKind::PriorityQueue => Object::PriorityQueue(BTreeMap::new()),
+            ModelKind::PriorityQueue => Object::PriorityQueue(BinaryHeap::new()),
             ModelKind::Bag => Object::Bag(BTreeMap::new(), 0),
             ModelKind::Mutex => Object::Mutex(false, i64::MIN),
             ModelKind::ListAppend | ModelKind::TxnRegister => {
@@ -192,18 +193,20 @@ impl<'a> Object<'a> {
             (Object::Stack(stack), Call::Dequeue) => next(stack.pop()),
 
             (Object::PriorityQueue(queue), Call::Enqueue(element)) => {
-                queue.insert((Priority::of(history.value(*element)), position), *element);
+                queue.push(Reverse((priority_of(history.value(*element)), *element)));
                 Answer::Done
             }
             (Object::PriorityQueue(queue), Call::Read) if wants_all => {
-                members(queue.values().copied())
+                members(queue.iter().map(|Reverse((_, element))| *element))
             }
             (Object::PriorityQueue(queue), Call::Dequeue) if wants_all => {
-                members(std::mem::take(queue).into_values())
+                members(queue.drain().map(|Reverse((_, element))| element))
             }
-            (Object::PriorityQueue(queue), Call::Read) => next(queue.values().next().copied()),
+            (Object::PriorityQueue(queue), Call::Read) => {
+                next(queue.peek().map(|Reverse((_, element))| *element))
+            }
             (Object::PriorityQueue(queue), Call::Dequeue) => {
-                next(queue.pop_first().map(|(_, element)| element))
+                next(queue.pop().map(|Reverse((_, element))| element))
             }
 
             (Object::Bag(inside, _), Call::Enqueue(element)) => {
@@ -374,14 +377,6 @@ fn compare(history: &History, operation: &Operation, answer: Answer) -> Result<(
     if is_same { Ok(()) } else { Err(Objection::Differs) }
 }
 
-/// A value of the model `kv`, in which nil is the empty text.
-fn text(history: &History, value: Value) -> String {
-    match history.value(value) {
-        Datum::Nil => String::new(),
-        other => other.to_string(),
-    }
-}
-
 fn members(elements: impl Iterator<Item = Value>) -> Answer {
     Answer::Members(sorted(&Vec::from_iter(elements)))
 }
@@ -438,7 +433,11 @@ fn replay(
     // For each process, the greatest position so far. Positions give the order of a session.
     let processes = if respects == Respects::Sessions { history.processes.len() } else { 0 };
     let mut latest_position = vec![0; processes];
+    let mut is_placed = vec![false; part.len()];
+    let is_whole = part.len() == history.operations.len();
     for &position in order {
+        let index = if is_whole { Ok(position as usize) } else { part.binary_search(&position) };
+        let is_new = index.is_ok_and(|index| !std::mem::replace(&mut is_placed[index], true));
         let operation = &history.operations[position as usize];
         let is_too_late = match respects {
             Respects::RealTime => {
@@ -453,7 +452,7 @@ fn replay(
             Respects::Nothing => false,
         };
         let has_failed = !operation.is_ok() && !operation.is_unknown();
-        if is_too_late || has_failed {
+        if !is_new || is_too_late || has_failed {
             return Err((position, Objection::Differs));
         }
         let key = if spans_keys { Key(0) } else { operation.key };
@@ -463,17 +462,12 @@ fn replay(
         compared.map_err(|objection| (position, objection))?;
     }
 
-    let mut placed = order.to_vec();
-    placed.sort_unstable();
-    let mut placed = placed.into_iter().peekable();
-    for &position in part {
-        let is_placed = placed.next_if_eq(&position).is_some();
+    for (&position, is_placed) in part.iter().zip(is_placed) {
         if !is_placed && history.operations[position as usize].is_ok() {
             return Err((position, Objection::Differs));
         }
     }
-    // An operation is left over if the order has it twice.
-    placed.next().map_or(Ok(()), |position| Err((position, Objection::Differs)))
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,10 +1,8 @@
 //! The state of the `search` for a sequential order. It executes the operations of a history one by
 //! one against a single memory, and can undo them when the search backtracks.
 //!
-//! A *session* is the operations of one process, in order. Each read names the write whose value it
-//! returned, its *source*. A compare-and-set is both a read and a write. *Saturation* is an earlier
-//! step, which derives the orders between operations that follow from the reads. The next operation
-//! of a session can be executed if:
+//! A compare-and-set is both a read and a write. The next operation of a session can be executed
+//! if:
 //! - all operations that saturation has put before it are executed;
 //! - if it reads, its key holds its source;
 //! - if it writes, no other read of the key's current value is still to come. Values are unique, so
@@ -12,8 +10,8 @@
 //!
 //! An execution that reaches the end of all sessions is therefore a sequential order.
 //!
-//! Only the order of writes that are read needs a search. Any other operation is *forced*: it is
-//! executed as soon as it can be, because waiting would gain nothing.
+//! Only the order of writes that are read needs a search. Any other operation is executed as soon
+//! as it can be, because waiting would gain nothing.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -29,7 +27,7 @@ const NOT_EXECUTED: u32 = u32::MAX;
 const INITIAL: Op = Op::MAX;
 
 /// An executed operation.
-struct Step {
+struct Executed {
     op: Op,
     /// The write that its key held before, or [`INITIAL`]. Undoing the operation restores it.
     previous_write: Op,
@@ -47,7 +45,7 @@ pub(super) struct Execution<'a> {
     initial_readers: HashMap<u32, Vec<Op>, FixedState>,
 
     /// The executed operations, in order.
-    trail: Vec<Step>,
+    trail: Vec<Executed>,
     /// For each operation, its index in `trail`, or [`NOT_EXECUTED`].
     place: Vec<u32>,
     /// For each session, its next operation. The operations of a session have consecutive numbers.
@@ -194,7 +192,7 @@ impl<'a> Execution<'a> {
         let session = self.reads_from.session_of(op);
         let key = self.reads_from.key(op);
         self.place[op as usize] = self.trail.len() as u32;
-        self.trail.push(Step { op, previous_write: self.current_write[key as usize] });
+        self.trail.push(Executed { op, previous_write: self.current_write[key as usize] });
         self.next[session] = op + 1;
         self.wake(session);
         if let Some(pending) = self.pending_reads_of_source(op) {
@@ -225,7 +223,7 @@ impl<'a> Execution<'a> {
     /// Undoes the latest operations, until only `executed` remain.
     pub(super) fn undo_to(&mut self, executed: usize) {
         while self.trail.len() > executed {
-            let Step { op, previous_write } = self.trail.pop().expect("the trail is not empty");
+            let Executed { op, previous_write } = self.trail.pop().expect("the trail is not empty");
             self.place[op as usize] = NOT_EXECUTED;
             self.next[self.reads_from.session_of(op)] = op;
             if self.reads_from.writes(op) {

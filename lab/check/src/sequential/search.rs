@@ -1,14 +1,13 @@
 //! Searches for a sequential order by executing the sessions, and learns from each deadlock.
 //!
 //! The search executes all sessions against one memory (`execution`). A read must wait for its
-//! value, and a write must wait until the key's value has no readers left. Most steps restrict
+//! value, and a write must wait until the key's value has no readers left. Most operations restrict
 //! nobody: they are *forced*, and executed at once. Only a write whose value will be read is a
 //! *choice*, because it blocks its key until then. Executing it puts it before all writes of that
 //! key that are not executed yet.
 //!
-//! Before the search, *saturation* has derived the orders between operations that follow from the
-//! reads. Choices follow a topological order of that graph, so a history that agrees with that
-//! order needs no backtracking.
+//! Choices follow a topological order of the graph that saturation has derived, so a history that
+//! agrees with that order needs no backtracking.
 //!
 //! In a deadlock, some sessions wait for one another in a cycle (`waits`). Each wait is
 //! unavoidable, or caused by a choice "write v went before write w". For example, p writes x = 1
@@ -86,9 +85,8 @@ pub(crate) fn search(
 
         // Operations remain, but none can go next: this is a deadlock.
         let no_good = waits::explain_deadlock(&execution, &no_goods);
-        // A choice was made at the *place* of its first write, which is that write's index in the
-        // order. Undoing the latest choice is enough to break the no-good. Going back further would
-        // discard work that may be right.
+        // A choice was made at the place of its first write. Undoing the latest choice is enough to
+        // break the no-good. Going back further would discard work that may be right.
         let latest_choice = no_good.iter().map(|choice| execution.place(choice.first)).max();
         // A deadlock that depends on no choice occurs in every order.
         let Some(latest_choice) = latest_choice else { return Ok(Ending::Impossible) };

@@ -1,18 +1,14 @@
 //! The rule of causal consistency: a read returns the newest write in its causal past. This is a
 //! step of `weak`, which looks for a cycle among the edges that are inferred here.
 //!
-//! A *session* is the sequence of transactions of one process. A transaction *knows* the earlier
-//! ones of its session, those that it read from, and all that they know. If R knows a write of x by
-//! W, but read x from V, then W must precede V. If R read the initial value, the level is violated.
+//! A transaction *knows* the earlier ones of its session, those that it read from, and all that
+//! they know. If R knows a write of x by W, but read x from V, then W must precede V. If R read the
+//! initial value, the level is violated.
 //!
 //! Knowledge is kept in vector clocks, as in AWDIT (Møldrup and Pavlogiannis 2025). The clock
 //! `[2, 0, 1]` knows two transactions of the first session and one of the third. Of the known
 //! writes of x in one session only the newest needs an edge, because the older ones precede it
 //! anyway.
-//!
-//! A key is a *register*, which holds the last value written, or a *list* of appended elements. The
-//! `Facts` number the transactions, and give for each read the writer `from` of its value. That is
-//! `INITIAL` for the initial value, and for a list the writer of its last element.
 //!
 //! For n reads and edges and k sessions, this takes about n × k steps. A clock is kept only until
 //! all direct successors of its node have been processed.
@@ -39,9 +35,9 @@ const CLOCK_ENTRIES_PER_STEP: usize = 16;
 /// No node.
 const NONE: u32 = u32::MAX;
 
-/// A read of a list. Its *helper* is an extra node of the graph, which knows the writers of the
-/// elements that were read, and all that those writers know. All reads of the same elements share
-/// one helper, which spares an edge from every writer to every reader.
+/// A read of a list. Its helper knows the writers of the elements that were read, and all that
+/// those writers know. All reads of the same elements share one helper, which spares an edge from
+/// every writer to every reader.
 #[derive(Clone, Copy, Default)]
 pub(super) struct PrefixRead {
     pub(super) key: u32,
@@ -130,8 +126,8 @@ impl<'a> CausalOrder<'a> {
         edges: &mut RequiredEdges,
     ) -> Result<(), SearchOutcome> {
         for read in self.facts.reads.row(reader) {
-            // The *source* is the node whose write the read returned. A writer that the source
-            // knows is the source itself or precedes it already, and so needs no edge.
+            // A writer that the source knows is the source itself or precedes it already, and so
+            // needs no edge.
             let source_clock = match prefixes.iter().find(|prefix| prefix.key == read.key) {
                 // A list has many writers, and its helper stands for them all.
                 Some(prefix) => clocks.of(prefix.helper),

@@ -5,8 +5,7 @@
 //! key several times, so each sentence first finds the access that is wrong. If it finds none, a
 //! general sentence is used: a specific one about the wrong access would mislead.
 //!
-//! A key is a *register*, which holds the last value written, or a *list* of appended elements. A
-//! `KeyRead` has the `values` that a read returned, which for a register is just one. It also has
+//! A `KeyRead` has the `values` that a read returned, which for a register is just one. It also has
 //! the `own_writes` that the reader had made to the key before that read.
 
 use hashbrown::HashSet;
@@ -62,8 +61,7 @@ impl Case<'_> {
     /// Finds the first value in the reader's reads for which `is_wrong` holds. Returns the phrase
     /// "process 1 read x=1", and the value. A long list is shortened to the part around that value.
     ///
-    /// Only *external* reads count. A read of a register after the reader's own write is not
-    /// external, because it shows nothing of other transactions.
+    /// Only external reads count.
     fn find_read(&self, is_wrong: impl Fn(&KeyRead<'_>, Value) -> bool) -> Option<(String, Value)> {
         for read in self.reads.iter().filter(|read| read.is_external()) {
             if let Some(at) = read.values.iter().position(|&value| is_wrong(read, value)) {

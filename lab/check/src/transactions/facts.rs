@@ -2,12 +2,10 @@
 //! whose write each read saw, and the order of appends. `extract` derives these facts, and the
 //! checks of all levels work on them.
 //!
-//! A transaction has two numbers. Its *position* is its index in the history. Its *transaction
-//! number* counts only the transactions that took effect, in the same order, so that it can index
-//! the nodes of a graph. Numbers here are transaction numbers, unless they are called positions.
-//!
-//! A key is a *register*, which holds the last value written, or a *list*, to which values are
-//! appended.
+//! A transaction has two numbers. Besides its position, its *transaction number* counts only the
+//! transactions that took effect, in the same order, so that it can index the nodes of a graph.
+//! Numbers here are transaction numbers, unless they are called positions. The writer `from` of a
+//! read is `INITIAL` for the initial value, and for a list the writer of its last element.
 
 use hashbrown::HashMap;
 
@@ -157,9 +155,9 @@ impl Facts {
         Rows::new(self.keys, (0..self.len() as u32).flat_map(writes_of))
     }
 
-    /// Calls `visit(predecessor, transaction)` for the order within each process, its *session*.
-    /// The predecessor is the latest earlier transaction of that process whose outcome is known. If
-    /// a process ran A, B and C, and B timed out, the pairs are (A, B) and (A, C).
+    /// Calls `visit(predecessor, transaction)` for program order. The predecessor is the latest
+    /// earlier transaction of that process whose outcome is known. If a process ran A, B and C, and
+    /// B timed out, the pairs are (A, B) and (A, C).
     pub(super) fn visit_session_order(&self, history: &History, visit: &mut dyn FnMut(u32, u32)) {
         let mut last_of_process = vec![None; history.processes.len()];
         for transaction in 0..self.len() as u32 {

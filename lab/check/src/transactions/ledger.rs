@@ -1,6 +1,4 @@
-//! Finds a linearization of a bank whose transfers time out. A *bank* is a history of transfers
-//! between accounts and of reads of all balances. A *linearization* is an order of them that
-//! respects real time and explains every read.
+//! Finds a linearization of a bank whose transfers time out.
 //!
 //! A transfer that timed out may take effect at any later time, so the general search, which orders
 //! all operations, grows exponentially with their number. This search, which is our own, orders
@@ -208,9 +206,8 @@ impl<'a> Search<'a, '_> {
         Some(longer)
     }
 
-    /// Opens all operations that may come before the prefix's next read, or be that read. The
-    /// *horizon* is the first completion of an open read. An operation that is invoked later must
-    /// follow that read, so it is no candidate yet.
+    /// Opens all operations up to the prefix's horizon: they may come before its next read, or be
+    /// that read.
     fn open_candidates(&self, prefix: &mut Prefix) {
         let mut horizon = prefix.horizon(self.history);
         while let Some(&next) = self.successful.get(prefix.opened) {

@@ -1,19 +1,15 @@
 //! Picks the cycle of dependencies that best explains a violation. The verdict is decided already;
 //! without a cycle, the report only says that the transactions have no valid order.
 //!
-//! The method is our own. `relations` builds up the *version order*, the order of the writes of
-//! each key, one inference at a time. After each, all paths of length 2, 3 and so on are tried. The
-//! search stops at the first cycle that the level forbids, because anything at all could be
-//! inferred from that contradiction. Trying all paths is exponential, so the work is limited.
+//! The method is our own. `relations` builds up the version order, one inference at a time. After
+//! each, all paths of length 2, 3 and so on are tried. The search stops at the first cycle that the
+//! level forbids, because anything at all could be inferred from that contradiction. Trying all
+//! paths is exponential, so the work is limited.
 //!
 //! The name of a cycle must not claim too much. "Read skew", for example, says that snapshot
 //! isolation is violated. If the transactions satisfy it with another version order, the cycle does
 //! not *deserve* its name. It is used only if no other is found, and the sentence then says that it
 //! assumes the versions in the order in which they were written.
-//!
-//! A *piece* is the few transactions of the violation, as a history of their own. A *step* of a
-//! cycle says why one transaction precedes another. In an *anti-dependency* (`Why::Overwrites`),
-//! the first read a key and missed the second's write of it.
 
 use std::cell::OnceCell;
 
@@ -87,7 +83,7 @@ pub(super) fn describe(
         level,
         budget,
         committed: &committed,
-        steps_left: ALL_STEPS_MAX,
+        work_left: ALL_STEPS_MAX,
         violates_read_committed: OnceCell::new(),
         violates_snapshot_isolation: OnceCell::new(),
         violates_serializable: OnceCell::new(),
@@ -158,7 +154,7 @@ struct Finder<'a> {
     /// For each operation of the piece, the result of [`committed_by`].
     committed: &'a [Time],
     /// What is left of `ALL_STEPS_MAX`. These are units of work, not the steps of a cycle.
-    steps_left: u32,
+    work_left: u32,
     // Each of these takes a whole check of the piece, so it is computed only when a name needs it.
     violates_read_committed: OnceCell<bool>,
     violates_snapshot_isolation: OnceCell<bool>,
@@ -172,7 +168,7 @@ struct PathSearch<'a> {
     length: usize,
     path: Vec<Step>,
     /// The work that this search may still do. At 0 it keeps the best cycle so far.
-    steps_left: u32,
+    work_left: u32,
     best: Option<Vec<Step>>,
 }
 
@@ -229,14 +225,14 @@ impl Finder<'_> {
         }
         // No transaction depends on itself, so the shortest possible cycle has two steps.
         for length in 2..=relations.count as usize {
-            let allowed = STEPS_MAX.min(self.steps_left);
+            let allowed = STEPS_MAX.min(self.work_left);
             let path = Vec::new();
             let mut search =
-                PathSearch { relations, names, length, path, steps_left: allowed, best: None };
+                PathSearch { relations, names, length, path, work_left: allowed, best: None };
             for start in 0..relations.count {
                 self.extend(&mut search, start, start);
             }
-            self.steps_left -= allowed - search.steps_left;
+            self.work_left -= allowed - search.work_left;
             if search.best.is_some() {
                 return search.best;
             }
@@ -270,10 +266,10 @@ impl Finder<'_> {
 
     /// Continues in every way a path from `start` that has reached `at`.
     fn extend(&self, search: &mut PathSearch<'_>, start: u32, at: u32) {
-        if search.steps_left == 0 {
+        if search.work_left == 0 {
             return;
         }
-        search.steps_left -= 1;
+        search.work_left -= 1;
         let relations = search.relations;
         let is_last_step = search.path.len() + 1 == search.length;
         // Transactions below `start` are skipped, so each cycle is found once, from its lowest one.

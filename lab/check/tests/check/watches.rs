@@ -1,21 +1,13 @@
 //! Violations of each of the nine watch guarantees, and of lease timing, are found, and correct
 //! streams pass.
 //!
-//! A *watch* of etcd streams the changes of a range of keys to a client. Each change is an *event*
-//! with a *revision*, the number that the store increases with every change. A *progress
-//! notification* promises that all events up to its revision were delivered. The guarantees have
-//! short names, such as "ordered"; each test shows what its guarantee forbids.
+//! The guarantees have short names, such as "ordered"; each test shows what its guarantee forbids.
 
 use synod_check::budget::Budget;
 use synod_check::formats::{Options, read_all};
-use synod_check::history::History;
 use synod_check::watch::{GUARANTEES, check};
 
-fn history(text: &str) -> History {
-    read_all(text.as_bytes(), "test", &Options::default())
-        .unwrap_or_else(|error| panic!("{error}\n{text}"))
-        .remove(0)
-}
+use crate::common::history;
 
 /// The names of the guarantees that a history violates.
 fn broken(text: &str) -> Vec<&'static str> {
@@ -152,9 +144,8 @@ fn created() {
     assert_eq!(broken(&(more + &stream("", &[vec![event]]))), ["created"]);
 }
 
-/// An event is not refuted if a *gap* may explain it: a revision that no reply and no stream
-/// reports. Here the revisions 6 and 7 are gaps, so nothing is known about the key just before
-/// revision 8.
+/// An event is not refuted if a gap may explain it. Here the revisions 6 and 7 are gaps, so nothing
+/// is known about the key just before revision 8.
 #[test]
 fn gaps_explain() {
     let event = put("a", 6, 8, r#","created":true,"previous":{"value":"5","mod":6}"#);

@@ -1,15 +1,11 @@
 //! The playground's HTTP server. It listens on loopback, and keeps no state between requests.
 //!
-//! On the playground's page, the user gives commands to a simulated cluster. That is a *game*, and
-//! its list of commands is its *script*. The server plays a script, and returns *frames*: the state
-//! of the cluster after each command.
-//!
 //! | request | response |
 //! |---|---|
 //! | `GET /` | the page |
 //! | `GET /contents` | the protocols and the lessons |
 //! | `GET /story/NAME` | the script of a lesson |
-//! | `GET /run` | the *film*: the last steps of the simulated run that the flags named |
+//! | `GET /run` | the film of the simulated run that the flags named |
 //! | `POST /play` | the frames of the script in the request |
 //!
 //! Loopback keeps other machines out, but any site that is open in the user's browser can send
