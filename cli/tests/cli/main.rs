@@ -76,6 +76,8 @@ mod test_coverage;
 mod test_disks;
 #[cfg(feature = "lab")]
 mod test_nodes;
+#[cfg(all(feature = "lab", target_os = "linux"))]
+mod test_progress;
 #[cfg(feature = "lab")]
 mod test_referee;
 #[cfg(all(feature = "lab", target_os = "linux"))]

@@ -225,7 +225,7 @@ fn check_faults(kinds: &[FaultKind], args: &Common, subject: &dyn Subject) -> an
             && !nodes.contains(name)
         {
             bail!(
-                "--schedule: {fault} has an unknown target; use busiest, ack, new-leader, mid-write, random, all, {}",
+                "--schedule: {fault} has an unknown target; use busiest, ack, new-leader, mid-write, same, random, all, {}",
                 nodes.join(", ")
             );
         }

@@ -6,8 +6,8 @@
 //! no request, or no other node took over from an isolated one. They never change the verdict.
 //!
 //! In a *failover* another node takes over from the leader. The test does not know the protocol, so
-//! it judges that by what the clients saw: a write that another node acknowledged in the second
-//! half of the fault.
+//! it judges that by what the clients saw: the node that was hit had acknowledged writes, and
+//! another node acknowledged one in the second half of the fault.
 //!
 //! An *exchange* is a client's request with its result. A fault's *row* is the number of the node
 //! that it hit, or `None` if it did not hit exactly one. Its *effect* is `None` if it changed
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use crate::events::{Answer, EventLog, Exchange};
 use crate::outcome::{InjectedFault, NodeRequests, counted};
-use crate::schedule::FaultKind;
+use crate::schedule::{FaultKind, VERY_SHORT};
 
 /// A running node that gets no request for this long was not tested. This is longer than the
 /// default timeout of a request with `--server`, so a client that merely waits for its timeout does
@@ -33,6 +33,10 @@ const BRIEF_FAULT: Duration = Duration::from_secs(1);
 /// A `leader` fault that moves to another node is recorded as two faults, of which one ends when
 /// the other starts. Their times may differ by less than this.
 const LEADER_MOVE_GAP: Duration = Duration::from_millis(10);
+
+/// A node counts as having accepted writes if it acknowledged one of its last so many before a fault.
+/// The very last one may have failed on a conflict, and an old one may precede an earlier failover.
+const RECENT_WRITES: usize = 8;
 
 const ADVICE_ON_FAILOVER: &str = "if the cluster should fail over, raise --nemesis-interval (or the duration in --schedule) and --time-limit";
 
@@ -59,7 +63,7 @@ pub(crate) fn assess(
     for number in 0..faults.len() {
         let during = sent_during(&faults[number], &exchanges);
         faults[number].nodes = count_requests(&faults[number], during, events, nodes);
-        faults[number].shortcomings = shortcomings(&faults[number], during, faults, failover);
+        faults[number].shortcomings = shortcomings(&faults[number], &exchanges, faults, failover);
     }
 }
 
@@ -72,10 +76,10 @@ fn sent_during<'a>(fault: &InjectedFault, exchanges: &'a [&'a Exchange]) -> &'a 
     &exchanges[start..end.max(start)]
 }
 
-/// What a fault has failed to test. Here and below, `during` are the requests sent during it.
+/// What a fault has failed to test. Below, `during` are the requests sent during it.
 fn shortcomings(
     fault: &InjectedFault,
-    during: &[&Exchange],
+    exchanges: &[&Exchange],
     all_faults: &[InjectedFault],
     failover: Failover,
 ) -> Vec<String> {
@@ -88,9 +92,9 @@ fn shortcomings(
         return Vec::new();
     }
     let mut shortcomings = Vec::new();
-    shortcomings.extend(unasked_node(fault, during, all_faults));
+    shortcomings.extend(unasked_node(fault, sent_during(fault, exchanges), all_faults));
     if failover == Failover::Possible {
-        shortcomings.extend(missing_failover(fault, during, all_faults));
+        shortcomings.extend(missing_failover(fault, exchanges, all_faults));
     }
     shortcomings
 }
@@ -105,6 +109,11 @@ pub(crate) fn warnings(faults: &[InjectedFault]) -> Vec<String> {
     let mut warnings = Vec::new();
     for (kind, mut faults) in by_kind {
         let total = counted(faults.len() as u64, &format!("{kind} fault"));
+        // Beside longer faults, a very short one is not meant to cause a failover.
+        let is_long = |fault: &&InjectedFault| fault.planned.duration >= VERY_SHORT;
+        if faults.iter().any(is_long) {
+            faults.retain(is_long);
+        }
         faults.retain(|fault| !fault.shortcomings.is_empty());
         // The longest fault is the example, because its shortcoming is the least likely to be
         // chance. A kind without shortcomings gets no warning.
@@ -131,6 +140,36 @@ pub(crate) fn few_successes(events: &EventLog) -> Option<String> {
             return Some(format!(
                 "nearly all {what} failed: only {succeeded} of {all} succeeded; use fewer faults, or set --availability to fail such a run"
             ));
+        }
+    }
+    None
+}
+
+/// A warning if all writes, or all reads, failed for longer than `limit` without a fault, and then
+/// succeeded again.
+pub(crate) fn long_outage(
+    events: &EventLog,
+    faults: &[InjectedFault],
+    limit: Duration,
+) -> Option<String> {
+    for (what, is_write) in [("write", true), ("read", false)] {
+        // When the first and the last of the failures since the last success or fault were sent.
+        let mut outage: Option<(Duration, Duration)> = None;
+        for exchange in events.exchanges.iter().filter(|exchange| exchange.is_write == is_write) {
+            let sent = exchange.time.start;
+            let (from, to) = outage.take().unwrap_or((sent, sent));
+            if faults.iter().any(|fault| overlaps(fault, from, exchange.time.end)) {
+                continue;
+            }
+            if exchange.answer != Answer::Ok {
+                outage = Some((from, to.max(sent)));
+            } else if to - from > limit {
+                return Some(format!(
+                    "no {what} succeeded from {:.2} to {:.2} s, without a fault; if your nodes may need that long, raise --recovery-time",
+                    from.as_secs_f64(),
+                    to.as_secs_f64()
+                ));
+            }
         }
     }
     None
@@ -250,7 +289,7 @@ fn was_paused(node: usize, fault: &InjectedFault, all_faults: &[InjectedFault]) 
 /// if it has shown one, or is no such fault.
 fn missing_failover(
     fault: &InjectedFault,
-    during: &[&Exchange],
+    exchanges: &[&Exchange],
     all_faults: &[InjectedFault],
 ) -> Option<String> {
     // A fault that hit several nodes or none has no single node to take over from.
@@ -258,9 +297,7 @@ fn missing_failover(
     let has_other_nodes = fault.nodes.len() > 1;
     let needs_proof = match fault.planned.kind {
         // A paused node answers nobody, so it is out of the cluster like an isolated one.
-        FaultKind::Pause => true,
-        // A `leader` fault moves only when another node has taken over, which is proof enough.
-        FaultKind::Leader => !has_moved(fault, all_faults),
+        FaultKind::Pause | FaultKind::Leader => true,
         // After a partial partition the leader may still reach a majority, and rightly stay. A kill
         // or a power loss tests recovery even without a failover, and half of the drawn ones end
         // almost at once, too soon for an election. The other faults leave the node in the cluster,
@@ -272,7 +309,22 @@ fn missing_failover(
     if !has_other_nodes || !needs_proof {
         return None;
     }
+    let name = &fault.nodes[target].node;
+    // If a standby is cut off, the primary acknowledges writes as before, and nobody takes over.
+    let earlier_writes = exchanges.iter().rev().filter(|exchange| {
+        exchange.node == target && exchange.is_write && exchange.time.end <= fault.from
+    });
+    if !earlier_writes.take(RECENT_WRITES).any(|write| write.answer == Answer::Ok) {
+        return Some(format!(
+            "{name} was not acknowledging writes before it, so no failover was tested; aim at the primary with the target ack"
+        ));
+    }
+    // A `leader` fault moves only when another node has taken over, which is proof enough.
+    if fault.planned.kind == FaultKind::Leader && has_moved(fault, all_faults) {
+        return None;
+    }
 
+    let during = sent_during(fault, exchanges);
     // Early in the fault, a write may still have been committed by the old leader, so only the
     // second half counts.
     let second_half = fault.from + duration(fault) / 2..=fault.to;
@@ -285,7 +337,6 @@ fn missing_failover(
             other_node_acknowledged |= exchange.node != target;
         }
     }
-    let name = &fault.nodes[target].node;
     if !other_node_acknowledged {
         return Some(format!(
             "no other node than {name} acknowledged a write in its second half, so no failover was tested; {ADVICE_ON_FAILOVER}"
@@ -319,12 +370,14 @@ mod tests {
     use super::*;
 
     /// Assesses a partition of n1 from 0 to 10 s. Until `last_second`, n1 gets a write each
-    /// second; n2 gets one throughout.
-    fn partition(answers: [Answer; 2], last_second: u64) -> InjectedFault {
+    /// second; n2 gets one throughout. `before` is the answer to n1's last write before the fault.
+    fn partition(before: Answer, answers: [Answer; 2], last_second: u64) -> InjectedFault {
         let mut events = EventLog::default();
+        let time = Duration::ZERO..Duration::ZERO;
+        events.exchanges.push(Exchange { node: 0, is_write: true, answer: before, time });
         for (name, answer, end) in [("n1", answers[0], last_second), ("n2", answers[1], 20)] {
             let node = events.row(name);
-            for time in (0..=end).map(Duration::from_secs) {
+            for time in (1..=end).map(Duration::from_secs) {
                 events.exchanges.push(Exchange { node, is_write: true, answer, time: time..time });
             }
         }
@@ -346,17 +399,19 @@ mod tests {
     /// A partition is a full test only if all nodes were asked, and the other side made progress.
     #[test]
     fn a_partition_says_what_it_lacked() {
-        let full = partition([Answer::Refused, Answer::Ok], 20);
-        assert_eq!((full.nodes[0].writes.refused, full.nodes[1].writes.ok), (10, 10));
+        let full = partition(Answer::Ok, [Answer::Refused, Answer::Ok], 20);
+        assert_eq!((full.nodes[0].writes.refused, full.nodes[1].writes.ok), (9, 9));
+        let standby = partition(Answer::Refused, [Answer::Refused, Answer::Ok], 20);
+        assert!(standby.shortcomings[0].contains("n1 was not acknowledging writes"));
         assert!(warnings(&[full]).is_empty());
-        let early_writes = partition([Answer::Ok, Answer::Ok], 2);
+        let early_writes = partition(Answer::Ok, [Answer::Ok, Answer::Ok], 2);
         assert!(!warnings(&[early_writes])[0].contains("failover"));
         for (answers, last_second, phrase) in [
             ([Answer::Unknown, Answer::Ok], 2, "n1 got no request for 8.0 s"),
             ([Answer::Ok, Answer::Refused], 20, "no failover was tested"),
             ([Answer::Ok, Answer::Ok], 20, "nothing shows a failover"),
         ] {
-            let warnings = warnings(&[partition(answers, last_second)]);
+            let warnings = warnings(&[partition(Answer::Ok, answers, last_second)]);
             assert!(warnings[0].contains(phrase), "{warnings:?}");
         }
     }

@@ -176,6 +176,9 @@ pub enum Aim {
     /// The busiest node, when it has passed a write on to one peer and the others still lack it. A
     /// power loss waits instead until that node is in the middle of a sync.
     MidWrite,
+    /// The node that the schedule's previous fault has hit. If that fault waits for its moment, this
+    /// one is delayed as long, so the two keep their distance.
+    Same,
     /// A node chosen by the seed.
     Random,
     /// All nodes at once.
@@ -192,6 +195,7 @@ impl Aim {
             "ack" => Aim::Ack,
             "new-leader" => Aim::NewLeader,
             "mid-write" => Aim::MidWrite,
+            "same" => Aim::Same,
             "random" => Aim::Random,
             "all" => Aim::All,
             name => Aim::Node(name.to_owned()),
@@ -204,6 +208,7 @@ impl Aim {
             Aim::Ack => "ack",
             Aim::NewLeader => "new-leader",
             Aim::MidWrite => "mid-write",
+            Aim::Same => "same",
             Aim::Random => "random",
             Aim::All => "all",
             Aim::Node(name) => name,

@@ -6,8 +6,8 @@
 //! fault's *aim* is the rule that chooses its target, and a partition's *shape* says which links it
 //! cuts.
 //!
-//! The order of the random draws here is fixed: users record seeds, and a seed must keep its
-//! schedule in later releases.
+//! The order of the random draws here is fixed, because users record seeds. A subject may vary the
+//! drawn faults, so only the text of a schedule is sure to replay in a later release.
 
 use std::fmt;
 use std::str::FromStr;
@@ -20,7 +20,10 @@ pub use crate::fault::{Aim, Fault, FaultKind};
 
 // Without a bound, a tiny interval in a long run would give millions of faults.
 /// The most faults of one kind in a drawn schedule of `synod test`.
-const FAULTS_PER_KIND_MAX: usize = 500;
+pub(crate) const FAULTS_PER_KIND_MAX: usize = 500;
+
+/// A fault that is shorter than this is *very short*: it ends about when the nodes notice it.
+pub(crate) const VERY_SHORT: Duration = Duration::from_millis(400);
 
 /// The shapes that split the nodes into two groups with no link between them. They are the first
 /// two of `Shape::ALL`: `OneAlone` and `Halves`.

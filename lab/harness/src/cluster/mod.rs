@@ -100,9 +100,9 @@ impl Subject for ClusterTest {
     /// Why this fault cannot be injected; `None` if it can. `--server` and `--bin` are the other
     /// subjects of `synod test`, which support more faults.
     fn obstacle(&self, kind: FaultKind, aim: &Aim) -> Option<String> {
-        // An aim is the rule by which a fault chooses its target. These two aims follow the
-        // messages between nodes, which this test does not look at.
-        if matches!(aim, Aim::NewLeader | Aim::MidWrite) {
+        // An aim is the rule by which a fault chooses its target. The first two follow the
+        // messages between nodes, which this test does not look at. Nor does it chain faults.
+        if matches!(aim, Aim::NewLeader | Aim::MidWrite | Aim::Same) {
             return Some("its target needs --server or --bin".to_owned());
         }
         if self.fault_kinds().contains(&kind) {

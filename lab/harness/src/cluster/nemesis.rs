@@ -126,7 +126,9 @@ impl<'a> Nemesis<'a> {
             // A schedule uses the original names, so `n1` also hits the successor `n1-1`.
             Aim::Node(name) => ((0..cluster.size()).find(|member| node_name(*member) == *name), ""),
             Aim::Random | Aim::All => (None, ""),
-            Aim::NewLeader | Aim::MidWrite => unreachable!("these aims are refused before the run"),
+            Aim::NewLeader | Aim::MidWrite | Aim::Same => {
+                unreachable!("these aims are refused before the run")
+            }
         };
         match aimed {
             Some(member) => (member, reason),

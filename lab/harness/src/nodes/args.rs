@@ -44,11 +44,11 @@ pub(crate) struct Args {
     /// least the node count]
     #[arg(long, value_name = "SECONDS", value_parser = positive_seconds, help_heading = "Program")]
     pub(super) init_timeout: Option<Duration>,
-    /// How long nodes may take to serve again after the faults end. The final reads of sets,
-    /// counters and logs wait this long again [default: 10]
+    /// How long nodes may take to serve again after the faults end, also between two faults. The
+    /// final reads of sets, counters and logs wait this long again [default: 10]
     #[arg(long, value_name = "SECONDS", value_parser = seconds, help_heading = "Program")]
     pub(super) recovery_time: Option<Duration>,
-    /// With --server, how much longer the final reads wait while the replicas differ or lack
+    /// With --server, how much longer than --recovery-time the replicas may differ or lack
     /// acknowledged writes [default: 30]
     #[arg(long, value_name = "SECONDS", value_parser = seconds, help_heading = "Program")]
     pub(super) convergence_time: Option<Duration>,

@@ -3,7 +3,8 @@
 //! After all faults have ended, the run waits for `--recovery-time`. Then the *final reads* ask the
 //! nodes for their data, and the verdict depends on them. But an asynchronous standby, for example,
 //! may need longer to catch up after a partition, and would be accused of losing writes. So before
-//! the final reads, the servers are read until they agree, for at most `--convergence-time`.
+//! the final reads, the servers are read until they agree, for at most `--convergence-time`. They
+//! are also compared [between the faults](super::progress).
 //!
 //! This applies to sets and counters, whose replicas must all return the same value in the end.
 //! Only those workloads have a `comparable_read`.
@@ -24,6 +25,7 @@ use serde_json::Value;
 use super::node::Stage;
 use super::run::{ProgramRun, Step};
 use crate::events::Kind;
+use crate::outcome::counted;
 
 /// How long `synod test --server` waits for replicas that differ, without `--convergence-time`.
 const CONVERGENCE_TIME: Duration = Duration::from_secs(30);
@@ -43,6 +45,30 @@ fn all_agree(reads: &[ReplicaRead]) -> bool {
     reads.iter().all(|read| read.value.is_some() && read.value == reads[0].value)
 }
 
+/// What each replica has returned. Of a set, only the size is shown.
+fn describe_reads(reads: &[ReplicaRead], names: &[String]) -> String {
+    let mut clauses = Vec::new();
+    for ReplicaRead { node, value } in reads {
+        let name = &names[*node];
+        clauses.push(match value {
+            Some(Value::Array(set)) => {
+                format!("{name} had {}", counted(set.len() as u64, "element"))
+            }
+            Some(value) => format!("{name} had {value}"),
+            None => format!("{name} did not answer"),
+        });
+    }
+    clauses.join(", ")
+}
+
+/// How a wait for the replicas has ended.
+pub(super) enum Comparison {
+    /// Replicas that agree at the first comparison were not late.
+    Agreed { was_late: bool },
+    /// `catching_up` is a replica that has changed lately.
+    Differed { catching_up: Option<usize>, difference: String },
+}
+
 impl ProgramRun<'_> {
     /// How much longer than `--recovery-time` replicas may lag. It is zero for a single server,
     /// which has no replica to wait for. It is also zero with `--bin`, where `servers` is empty,
@@ -54,33 +80,52 @@ impl ProgramRun<'_> {
         self.program.args.convergence_time.unwrap_or(CONVERGENCE_TIME)
     }
 
-    /// Reads all replicas until they agree, or until `--convergence-time` has passed.
-    ///
-    /// A replica that still changes in the last third of that time may only need longer. Then
-    /// `catching_up` names that replica, which turns a violation into the verdict "unknown".
+    pub(super) fn has_comparable_replicas(&self) -> bool {
+        self.servers.len() >= 2 && self.program.workload.comparable_read().is_some()
+    }
+
+    /// Waits for the replicas before the final reads. One that is still catching up after
+    /// `--convergence-time` may only need longer, and turns a violation into the verdict "unknown".
     pub(super) fn await_convergence(&mut self) -> Step {
-        let has_replicas = self.servers.len() >= 2;
-        if !has_replicas || self.program.workload.comparable_read().is_none() {
+        if !self.has_comparable_replicas() {
             return Ok(());
         }
-        let deadline = self.deadline_after(self.convergence_time());
+        let start = self.now();
+        let comparison = self.compare_replicas(self.convergence_time())?;
+        let waited = (self.now() - start).as_secs_f64();
+        match comparison {
+            Comparison::Agreed { was_late: false } => {}
+            Comparison::Agreed { was_late: true } => self.warnings.push(format!(
+                "a replica was late: the replicas agreed only {waited:.1} s after --recovery-time"
+            )),
+            Comparison::Differed { catching_up, .. } => {
+                let note = format!(
+                    "the replicas still differ after {waited:.1} s; if yours may lag longer, raise --convergence-time"
+                );
+                self.events.mark(Kind::Note, None, self.now(), &note);
+                self.warnings.push(note);
+                self.catching_up = catching_up;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads all replicas until they agree, or until `patience` has passed.
+    pub(super) fn compare_replicas(&mut self, patience: Duration) -> Step<Comparison> {
+        let deadline = self.deadline_after(patience);
         let start = self.now();
         // The last answer of each node; `None` until its first successful read.
         let mut previous: Vec<Option<Value>> = vec![None; self.nodes.len()];
         // The node whose value has changed most recently, and when.
         let mut last_change = None;
-        for round in 0.. {
+        let mut was_late = false;
+        loop {
             let reads = self.read_replicas()?;
-            let waited = (self.now() - start).as_secs_f64();
             if all_agree(&reads) {
-                // Replicas that agree at the first comparison were not late.
-                if round > 0 {
-                    self.warnings.push(format!(
-                        "a replica was late: the replicas agreed only {waited:.1} s after --recovery-time"
-                    ));
-                }
-                return Ok(());
+                return Ok(Comparison::Agreed { was_late });
             }
+            was_late = true;
+            let difference = describe_reads(&reads, &self.program.nodes);
             for ReplicaRead { node, value } in reads {
                 // Only two different answers of one node show that it is catching up. A failed read
                 // does not, and neither does the node's first answer.
@@ -93,22 +138,12 @@ impl ProgramRun<'_> {
             // The deadline is checked after the reads, so that the replicas are compared at least
             // once, even with `--convergence-time 0`.
             if self.has_passed(deadline) {
-                let note = format!(
-                    "the replicas still differ after {waited:.1} s; if yours may lag longer, raise --convergence-time"
-                );
-                self.events.mark(Kind::Note, None, self.now(), &note);
-                self.warnings.push(note);
-                break;
+                let lately = self.now() - (self.now() - start) / 3;
+                let catching_up = last_change.filter(|(_, at)| *at >= lately).map(|(node, _)| node);
+                return Ok(Comparison::Differed { catching_up, difference });
             }
             self.wait(COMPARISON_INTERVAL)?;
         }
-        // If no replica has changed at all, replication is stuck, and the final reads decide.
-        let Some((node, changed_at)) = last_change else { return Ok(()) };
-        let has_changed_lately = self.now() - changed_at <= (self.now() - start) / 3;
-        if has_changed_lately {
-            self.catching_up = Some(node);
-        }
-        Ok(())
     }
 
     /// Reads all replicas once. Each node has a client of its own for this, whose position in
@@ -121,6 +156,7 @@ impl ProgramRun<'_> {
             // The answer to an earlier request must not pass for the result of this read.
             self.clients.all[node].answer = None;
             if self.nodes[node].stage == Stage::Ready
+                && self.clients.all[node].pending.is_none()
                 && let Some(read) = self.program.workload.comparable_read()
             {
                 self.send_request(node, read)?;

@@ -124,6 +124,7 @@ impl ProgramRun<'_> {
         if self.is_command_active(fault.kind) {
             let description = "no node (the previous one has not ended)".to_owned();
             self.record_fault(fault, Vec::new(), description);
+            self.nemesis.plan_follower(fault, None, self.now());
             return Ok(());
         }
         let mut rng = fault.rng(self.trial.seed);
@@ -134,6 +135,8 @@ impl ProgramRun<'_> {
             _ => "all nodes".to_owned(),
         };
         let fault_index = self.record_fault(fault, targets.clone(), description);
+        let first_target = targets.first().map(|&node| self.program.nodes[node].as_str());
+        self.nemesis.plan_follower(fault, first_target, self.now());
         if fault.kind == FaultKind::Power {
             // The targets must lose power at the same instant, but their files are rolled back one
             // by one. All are paused first, so that the last one cannot sync in the meantime.
@@ -201,8 +204,8 @@ impl ProgramRun<'_> {
             (_, Some(node)) => (vec![node], " (right after its acknowledgement)"),
             // These aims want the leader, and without a moment the busiest node is the best guess.
             // `activity` counts recent messages, and fades only gradually after a kill, so a
-            // running node is preferred.
-            (Aim::Busiest | Aim::NewLeader | Aim::MidWrite, None) => {
+            // running node is preferred. `same` gets here if no previous fault has hit a node.
+            (Aim::Busiest | Aim::NewLeader | Aim::MidWrite | Aim::Same, None) => {
                 let busiest =
                     candidates.max_by_key(|&node| (is_up(node), self.nodes[node].activity));
                 (Vec::from_iter(busiest), " (the busiest)")

@@ -10,11 +10,11 @@
 //!
 //! | topic | modules |
 //! |---|---|
-//! | the course of a run | [`phases`], [`recovery`], [`convergence`], [`final_reads`] |
+//! | the course of a run | [`phases`], [`progress`], [`recovery`], [`convergence`], [`final_reads`] |
 //! | the event loop | [`run`], [`node`], [`output`] |
 //! | messages | [`routing`], [`network`], [`services`] |
 //! | clients | [`clients`], [`handshake`], [`requests`], [`history`] |
-//! | faults | [`faults`], [`nemesis`], [`aims`], [`leaders`], [`disks`] |
+//! | faults | [`timing`], [`faults`], [`nemesis`], [`aims`], [`leaders`], [`disks`] |
 //! | the result | [`verdict`], [`misbehavior`], [`read_back`], [`exercise`], [`figures`] |
 //! | servers | [`server_file`], [`server`], [`supervision`], [`machines`] |
 //! | the network of servers | [`switch`], [`packets`] |
@@ -56,6 +56,7 @@ mod overlaps;
 mod packets;
 mod phases;
 mod program;
+mod progress;
 mod read_back;
 mod readers;
 mod recovery;
@@ -68,6 +69,7 @@ mod server_file;
 mod services;
 mod supervision;
 mod switch;
+mod timing;
 mod variables;
 mod verdict;
 
@@ -135,6 +137,12 @@ impl Program {
             anyhow::bail!("--latency is not available in this test: {reason}");
         }
         Ok(program)
+    }
+
+    /// The shortest gap between faults in which [progress] is judged. It is in whole
+    /// milliseconds, as the text of a schedule is.
+    fn quiet_period(&self) -> Duration {
+        Duration::from_millis(self.recovery_time.as_millis() as u64).max(Duration::from_secs(1))
     }
 
     /// The faults that the user defines as commands in the *server file*, the file of `--server`.
@@ -251,6 +259,10 @@ impl Subject for Program {
         // The default interval between faults is 10 s. It is shortened for a short run, which would
         // otherwise see hardly any fault.
         let interval = interval.unwrap_or((time_limit / 5).min(Duration::from_secs(10)));
+        // The faults are drawn for the time that the quiet periods leave.
+        let quiet = self.quiet_period();
+        let quiet_periods = timing::quiet_period_count(quiet, time_limit);
+        let fault_time = time_limit - quiet * quiet_periods;
         // `startup-power` happens before the load, so it is drawn separately below.
         let (at_startup, during_load): (Vec<FaultKind>, Vec<FaultKind>) =
             kinds.iter().partition(|kind| **kind == FaultKind::StartupPower);
@@ -258,12 +270,12 @@ impl Subject for Program {
         // more than two kinds, the kinds take turns. The threshold is a rule of thumb.
         let kinds_take_turns = self.server.is_some() && during_load.len() > 2;
         let Schedule(mut faults) = if kinds_take_turns {
-            Schedule::draw_in_turns(seed, &during_load, interval, time_limit)
+            Schedule::draw_in_turns(seed, &during_load, interval, fault_time)
         } else {
-            Schedule::draw(seed, &during_load, interval, time_limit)
+            Schedule::draw(seed, &during_load, interval, fault_time)
         };
         if self.server.is_some() {
-            cut_off_leader_once(&mut faults, time_limit);
+            cut_off_leader_once(&mut faults, fault_time);
         }
         // No cluster survives the loss of all its copies, so a run destroys the data of only one
         // node.
@@ -274,6 +286,8 @@ impl Subject for Program {
                 fault.aim = Aim::Node(victim.clone());
             }
         }
+        timing::add_coincidences(&mut faults, &during_load, fault_time, &mut Rng::new(!seed));
+        timing::insert_quiet_periods(&mut faults, fault_time, quiet, quiet_periods);
         // A node has only one first start, so one fault of that kind is enough. Its duration is the
         // time without power, which is short because the load has to wait for the node.
         let Schedule(startup_faults) = Schedule::draw(seed, &at_startup, interval, time_limit);

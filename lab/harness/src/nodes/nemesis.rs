@@ -17,7 +17,7 @@ use synod_rig::disk::Loss;
 
 use super::network::Envelope;
 use crate::outcome::{InjectedFault, counted};
-use crate::schedule::{Fault, FaultKind};
+use crate::schedule::{Aim, Fault, FaultKind};
 
 /// A power loss that waits for its moment in the first start of a node.
 pub(super) struct StartupLoss {
@@ -147,6 +147,8 @@ pub(super) struct ArmedFault {
 pub(super) struct Nemesis {
     /// The remaining schedule: each fault with its time, measured from the start of the run.
     pub(super) planned: VecDeque<(Duration, Fault)>,
+    /// The faults with the aim `same`, each after the fault whose start it waits for.
+    followers: Vec<(Fault, Fault)>,
     pub(super) armed: Vec<ArmedFault>,
     pub(super) started: Vec<StartedFault>,
     /// The faults that have not ended, as positions in `started`.
@@ -164,11 +166,35 @@ pub(super) struct Nemesis {
 }
 
 impl Nemesis {
-    /// Schedules the faults of a load that begins at `start`. It leaves out `startup-power`, which
-    /// has happened before the load.
+    /// Schedules faults whose times count from `start`.
     pub(super) fn plan(&mut self, faults: &[Fault], start: Duration) {
-        let during_load = faults.iter().filter(|fault| fault.kind != FaultKind::StartupPower);
-        self.planned = during_load.map(|fault| (start + fault.at, fault.clone())).collect();
+        for (index, fault) in faults.iter().enumerate() {
+            if fault.aim == Aim::Same && index > 0 {
+                self.followers.push((faults[index - 1].clone(), fault.clone()));
+            } else {
+                self.planned.push_back((start + fault.at, fault.clone()));
+            }
+        }
+    }
+
+    /// Schedules the fault that follows `first`, which has just hit the node `target`, if any.
+    pub(super) fn plan_follower(&mut self, first: &Fault, target: Option<&str>, now: Duration) {
+        // The aims are not compared, because this function replaces them.
+        let follows =
+            |(other, _): &(Fault, Fault)| (other.at, other.kind) == (first.at, first.kind);
+        let Some(position) = self.followers.iter().position(follows) else { return };
+        let (_, mut fault) = self.followers.remove(position);
+        if let Some(name) = target {
+            fault.aim = Aim::Node(name.to_owned());
+        }
+        let due = now + fault.at.saturating_sub(first.at);
+        let position = self.planned.partition_point(|(at, _)| *at <= due);
+        self.planned.insert(position, (due, fault));
+    }
+
+    /// Whether all faults that were planned have ended.
+    pub(super) fn is_idle(&self) -> bool {
+        self.planned.is_empty() && self.armed.is_empty() && self.active.is_empty()
     }
 
     /// Applies the active loss, duplicate and reorder faults to a message that one node sends to

@@ -2,6 +2,7 @@
 //!
 //! 1. **Startup.** All nodes start, and answer `init`.
 //! 2. **Load.** Clients send requests at `--rate` until the time limit, while the faults occur.
+//!    Between the faults, the cluster must [make progress](super::progress).
 //! 3. **Recovery.** All faults end, and requests continue until the nodes
 //!    [serve again](super::recovery).
 //! 4. **Final reads.** The nodes are [asked for their data](super::final_reads), to find lost
@@ -24,6 +25,8 @@ use serde_json::json;
 
 use super::history::HISTORY_BYTES_MAX;
 use super::node::{NodeProcess, Stage};
+use super::progress::stages;
+use super::recovery::ROUND_INTERVAL;
 use super::run::{Phase, ProgramRun, Step};
 use crate::events::Kind;
 use crate::outcome::Figure;
@@ -43,9 +46,6 @@ const CLOSING_ROUNDS: usize = 10;
 
 /// For how long requests are sent after the load, to show what restarted nodes have lost.
 const CLOSING_TIME: Duration = Duration::from_secs(2);
-
-/// The shortest time between two rounds of requests while the cluster recovers.
-const ROUND_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How far the load may fall behind its rate and still catch up.
 const CATCH_UP: Duration = Duration::from_millis(50);
@@ -91,12 +91,12 @@ impl ProgramRun<'_> {
         self.phase = Phase::Load;
         let start = self.now();
         let cpu_wait_at_start = self.cpu_wait.total();
-        self.load()?;
-        self.measure_load(self.now() - start, self.cpu_wait.total() - cpu_wait_at_start);
+        let paused = self.load()?;
+        self.measure_load(self.now() - start, paused, self.cpu_wait.total() - cpu_wait_at_start);
 
         self.heal()?;
         self.phase = Phase::Recovery;
-        self.recovery.load_ended = self.now();
+        self.recovery.judged_from = self.now();
         self.events.mark(Kind::Note, None, self.now(), "the load and all faults end");
         // A run that has a violation already need not wait for the recovery. The history is checked
         // again for the verdict, which reports the violation.
@@ -217,17 +217,18 @@ impl ProgramRun<'_> {
 
     /// Reports the rate that was reached and the waits for a CPU. A low rate or a busy machine
     /// distorts the other figures.
-    fn measure_load(&mut self, duration: Duration, cpu_wait: Duration) {
+    fn measure_load(&mut self, duration: Duration, paused: Duration, cpu_wait: Duration) {
         // The clients that only read during faults send their requests on top of `--rate`.
         let sent = (self.history.operations - self.clients.reader_requests) as f64;
         let wanted = self.program.rate;
-        let rate = sent / duration.as_secs_f64();
+        let seconds = (duration - paused).as_secs_f64();
+        let rate = sent / seconds;
         let busy = cpu_wait.div_duration_f64(duration).min(1.0);
         let waits = format!("threads waited for a CPU {:.0} % of the time", busy * 100.0);
         // The intervals between requests are random, so a short run may fall short by chance. The
         // margin is two standard deviations of a Poisson count.
         let margin = 2.0 * sent.sqrt();
-        let is_too_slow = sent + margin < LOW_RATE * wanted * duration.as_secs_f64();
+        let is_too_slow = sent + margin < LOW_RATE * wanted * seconds;
         if is_too_slow {
             self.warnings.push(format!(
                 "the clients reached {rate:.1} requests a second instead of --rate {wanted}, because replies were slow or nodes down; \
@@ -306,44 +307,92 @@ impl ProgramRun<'_> {
         self.clients.are_idle()
             && !self.awaits_extra_clients()
             && self.startup_losses.is_empty()
-            && (0..self.nodes.len())
-                .all(|node| self.nodes[node].stage == Stage::Ready || self.is_abandoned(node))
+            && self.are_nodes_ready()
+    }
+
+    pub(super) fn are_nodes_ready(&self) -> bool {
+        (0..self.nodes.len())
+            .all(|node| self.nodes[node].stage == Stage::Ready || self.is_abandoned(node))
     }
 
     /// Waits until all nodes are ready and no request is in flight. Timeouts bound the wait.
     pub(super) fn settle(&mut self) -> Step {
+        // During the load, a server that keeps exiting is not abandoned, so it needs its own bound.
+        let deadline = self.deadline_after(self.program.init_timeout + self.program.timeout);
         while !self.is_settled() {
+            if self.phase == Phase::Load && self.has_passed(deadline) {
+                break;
+            }
             self.turn(Duration::MAX)?;
         }
         Ok(())
     }
 
-    /// Sends requests at `--rate` until the time limit, while the event loop injects the faults.
-    fn load(&mut self) -> Step {
-        let start = self.now();
-        let rate = self.program.rate;
-        let end = start + self.trial.time_limit;
+    /// Sends requests until the time limit, while the event loop injects the faults. Returns for how
+    /// long the checks between the faults have paused the load.
+    fn load(&mut self) -> Step<Duration> {
+        let time_limit = self.trial.time_limit;
         let mut faults = self.trial.schedule.0.clone();
         // The file of `--server` may name a target for each fault that it defines. A random
         // schedule has those targets already, but one from `--schedule` does not.
         for fault in &mut faults {
             self.program.apply_own_target(fault);
         }
-        self.nemesis.plan(&faults, start);
-        self.advance_faults(start)?;
+        // The schedule's times count from here. A check that delays a fault also delays all later
+        // ones and the time limit, so that the run loses none of its faults.
+        let mut origin = self.now();
+        let mut paused = Duration::ZERO;
+        for stage in stages(faults, self.program.quiet_period(), time_limit) {
+            let end = origin + time_limit;
+            self.nemesis.plan(&stage.faults, origin);
+            self.advance_faults(self.now())?;
+            let Some(quiet_until) = stage.quiet_until else {
+                self.send_load(end, |_| false)?;
+                break;
+            };
+            if !stage.faults.is_empty() {
+                self.send_load(end, |run| run.nemesis.is_idle())?;
+                // Faults that wait for their moment may last until the time limit.
+                if !self.nemesis.is_idle() {
+                    break;
+                }
+                paused += self.duration_of(Self::check_replicas)?;
+            }
+            self.send_load(origin + quiet_until, |_| false)?;
+            // After the last quiet period, the recovery phase makes the second check.
+            if quiet_until == time_limit || self.is_history_full() {
+                break;
+            }
+            paused += self.duration_of(Self::check_service)?;
+            origin = self.now() - quiet_until;
+        }
+        if self.is_history_full() {
+            let seconds = (self.now() - origin).as_secs();
+            let limit = HISTORY_BYTES_MAX >> 20;
+            self.warnings.push(format!(
+                "the load ended after {seconds} s, when the history reached {limit} MiB"
+            ));
+        }
+        Ok(paused)
+    }
+
+    fn duration_of(&mut self, step: fn(&mut Self) -> Step) -> Step<Duration> {
+        let start = self.now();
+        step(self)?;
+        Ok(self.now() - start)
+    }
+
+    fn is_history_full(&self) -> bool {
+        self.history.bytes > HISTORY_BYTES_MAX
+    }
+
+    /// Sends requests at `--rate` until `end`, or until `is_done`.
+    fn send_load(&mut self, end: Duration, is_done: fn(&Self) -> bool) -> Step {
         // With `--rate 0` no request is ever due, and the loop only lets the faults occur.
-        let mut next_send = if rate > 0.0 { start } else { end };
+        let mut next_send = if self.program.rate > 0.0 { self.now() } else { end };
         loop {
             let now = self.now();
-            if now >= end {
-                return Ok(());
-            }
-            if self.history.bytes > HISTORY_BYTES_MAX {
-                let seconds = (now - start).as_secs();
-                let limit = HISTORY_BYTES_MAX >> 20;
-                self.warnings.push(format!(
-                    "the load ended after {seconds} s, when the history reached {limit} MiB"
-                ));
+            if now >= end || is_done(self) || self.is_history_full() {
                 return Ok(());
             }
             // Without this bound, all requests that a stall has delayed would follow it in one
@@ -456,7 +505,7 @@ impl ProgramRun<'_> {
     }
 
     /// Each client of an `eligible` node sends one request, and waits for the result.
-    fn send_round(&mut self, eligible: fn(&NodeProcess) -> bool) -> Step {
+    pub(super) fn send_round(&mut self, eligible: fn(&NodeProcess) -> bool) -> Step {
         while self.send_next(eligible)? {}
         self.settle()
     }

@@ -16,6 +16,9 @@ use std::time::Duration;
 use super::history::Completion;
 use crate::workloads::Request;
 
+/// The shortest time between two rounds of requests while the cluster recovers.
+pub(super) const ROUND_INTERVAL: Duration = Duration::from_millis(100);
+
 /// A part of the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Part {
@@ -64,8 +67,9 @@ pub(super) struct Recovery {
     first_write: Option<Duration>,
     /// When the last fault ended. It is zero if none has since the load began.
     pub(super) faults_ended: Duration,
-    /// When the load and all its faults were over. It is zero until then.
-    pub(super) load_ended: Duration,
+    /// From when the parts must work: the end of the load, or before that the end of a
+    /// [quiet period](super::progress).
+    pub(super) judged_from: Duration,
 }
 
 impl Recovery {
@@ -116,16 +120,16 @@ impl Recovery {
         }
     }
 
-    /// Whether a part works again. It is meaningful only after the load.
+    /// Whether a part works again.
     ///
-    /// One success after the load is enough, even if other requests fail: a working program may
-    /// refuse single requests, such as a transaction with a conflict. An older success, between the
-    /// last fault and the end of the load, counts only if no later request has failed, because the
-    /// part may have broken since.
+    /// One success since `judged_from` is enough, even if other requests fail: a working program may
+    /// refuse single requests, such as a transaction with a conflict. An older success, after the
+    /// last fault, counts only if no later request has failed, because the part may have broken
+    /// since.
     fn works(&self, record: &Record) -> bool {
-        let has_succeeded_after_load = record.success >= Some(self.load_ended);
+        let has_succeeded_lately = record.success >= Some(self.judged_from);
         let has_succeeded_after_faults = record.success >= Some(self.faults_ended);
-        has_succeeded_after_load || (has_succeeded_after_faults && record.success > record.failure)
+        has_succeeded_lately || (has_succeeded_after_faults && record.success > record.failure)
     }
 
     /// Whether a node works. One that has got no request is assumed to.
@@ -148,6 +152,19 @@ impl Recovery {
         self.records.iter().any(|(part, record)| !self.works(record) && self.awaits(part, record))
     }
 
+    /// Whether a part that the verdict depends on has yet to show that it works. A former leader
+    /// may refuse all requests, so one failing node beside a single working one does not count.
+    pub(super) fn may_be_stalled(&self) -> bool {
+        self.records.iter().any(|(part, record)| {
+            !self.works(record) && self.awaits(part, record) && self.is_required(part)
+        })
+    }
+
+    /// A node is not required if it may be a follower that refuses all requests.
+    fn is_required(&self, part: &Part) -> bool {
+        !matches!(part, Part::Node(_)) || self.all_nodes_should_serve()
+    }
+
     /// Whether the run should wait for a part that does not work yet.
     fn awaits(&self, part: &Part, record: &Record) -> bool {
         match part {
@@ -160,33 +177,36 @@ impl Recovery {
         }
     }
 
-    /// The parts that have only failed since the load ended. A part that has got no request since
+    /// The parts that have only failed since `judged_from`. A part that has got no request since
     /// then is left out, because nothing shows that it is broken.
     fn failing(&self) -> impl Iterator<Item = (&Part, &Record)> {
         self.records
             .iter()
-            .filter(|(_, record)| !self.works(record) && record.failure >= Some(self.load_ended))
+            .filter(|(_, record)| !self.works(record) && record.failure >= Some(self.judged_from))
     }
 
-    /// Whether some part has only failed since the load ended.
+    /// Whether some part has only failed since `judged_from`.
     pub(super) fn has_failures(&self) -> bool {
         self.failing().next().is_some()
     }
 
-    /// Judges the recovery once its time is over. `names` are those of the nodes.
-    pub(super) fn findings(&self, names: &[String]) -> Findings {
+    /// Names the parts that still fail. `names` are those of the nodes.
+    pub(super) fn failing_parts(&self, names: &[String]) -> Findings {
         let mut findings = Findings::default();
         for (part, record) in self.failing() {
             let sentence = describe_failing(part, record, names);
-            // A failing node is only a warning if it may be a follower that refuses all requests.
-            let is_required = !matches!(part, Part::Node(_)) || self.all_nodes_should_serve();
-            if is_required {
+            if self.is_required(part) {
                 findings.add_objection(sentence);
             } else {
                 findings.warnings.push(sentence);
             }
         }
+        findings
+    }
 
+    /// Judges the recovery after the load, once its time is over.
+    pub(super) fn findings(&self, names: &[String]) -> Findings {
+        let mut findings = self.failing_parts(names);
         // Faults cannot lose data that is written only after them. If no write has succeeded at
         // all, `first_write` is `None` and this check is skipped: the verdict objects to any type
         // of request that has never succeeded.
@@ -196,7 +216,7 @@ impl Recovery {
             // A load that has written only after its faults has still tested the program without
             // faults, and may pass with a warning. A load without any successful write has tested
             // nothing.
-            let load_wrote_nothing = self.first_write > Some(self.load_ended);
+            let load_wrote_nothing = self.first_write > Some(self.judged_from);
             if load_wrote_nothing {
                 findings.add_objection(sentence.to_owned());
             } else {

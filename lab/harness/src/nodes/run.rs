@@ -131,6 +131,8 @@ pub(super) struct ProgramRun<'a> {
     pub(super) overlaps: Overlaps,
     /// A replica that was still changing when the wait for convergence ended.
     pub(super) catching_up: Option<usize>,
+    /// Why a check of the [progress](super::progress) between the faults has failed.
+    pub(super) stall: Option<String>,
     /// How long the run's processes have waited for a CPU.
     pub(super) cpu_wait: CpuWait,
     /// The rate that the load has reached, once it has ended.
@@ -192,6 +194,7 @@ impl<'a> ProgramRun<'a> {
             startup_losses: Vec::new(),
             overlaps: Overlaps::default(),
             catching_up: None,
+            stall: None,
             server_failures: Vec::new(),
             switch: Switch::new(program, directory, poll.registry())?,
             network: Network::new(program, rng.fork()),

@@ -55,6 +55,13 @@ impl ProgramRun<'_> {
         self.drop_repeated_warnings(&verdict);
 
         let faults = self.assess_faults(end);
+        if self.stall.is_none() {
+            self.warnings.extend(coverage::long_outage(
+                &self.events,
+                &faults,
+                self.program.quiet_period(),
+            ));
+        }
         // These warnings name the faults that tested too little. A run that has found a violation
         // has tested enough. A program of `--bin` gets no such warnings, but its report still lists
         // the shortcomings of each fault.
@@ -254,7 +261,7 @@ impl ProgramRun<'_> {
             objections.extend(self.never_succeeded(kind, tally));
         }
         objections.extend(self.availability_objection());
-        if let Some(reason) = incomplete {
+        for reason in self.stall.iter().chain(&incomplete) {
             objections.push(TrialVerdict::new(Validity::Unknown, reason));
         }
         objections
