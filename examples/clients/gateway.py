@@ -11,6 +11,9 @@ from typing import Any
 
 Message = dict[str, Any]
 
+# The header with the token of the last login.
+credentials: dict[str, str] = {}
+
 
 class EtcdError(Exception):
     """A call has failed. If it was a write, it may still have been applied."""
@@ -35,6 +38,8 @@ def decode(text: str) -> str:
 def stream(path: str, request: Message, require_leader: bool = True) -> Iterator[Message]:
     """Sends a request, and yields each of its responses."""
     headers = {"Grpc-Metadata-hasleader": "true"} if require_leader else {}
+    if path != "auth/authenticate":
+        headers |= credentials
     try:
         with closing(HTTPConnection(os.environ["ETCD_ENDPOINTS"])) as connection:
             connection.request("POST", f"/v3/{path}", json.dumps(request), headers)
@@ -52,3 +57,8 @@ def call(path: str, request: Message) -> Message:
     for response in stream(path, request):
         return response
     raise EtcdError("the connection was closed")
+
+
+def log_in(name: str, password: str) -> None:
+    """Gets the token for all further requests."""
+    credentials["Authorization"] = call("auth/authenticate", {"name": name, "password": password})["token"]

@@ -158,11 +158,68 @@ fn lost_key() {
     finished.assert(0, &[("lease-expiry", "warning")]);
 }
 
-/// A blind retry gets a warning.
+/// A blind retry gets a warning. The timeout spares the writes of the program's start.
 #[test]
 fn double_write() {
-    let finished = find_bug("increments.py", "double-write", "write-timeout", "/counter", &[3, 4]);
+    let script = format!(r#""$SYNOD" put /version 1 && python3 {EXAMPLES}/increments.py "$@""#);
+    let program = ["sh", "-c", &script, "-", "--bug=double-write"];
+    let finished = test(&["--only=write-timeout"], &program);
     finished.assert(0, &[("write-timeout", "warning")]);
+    let finding = &finished.scenario("write-timeout")["findings"][0];
+    assert!(finding["rule"] == "double-write" && finding["key"] == "/counter", "{finding}");
+    // The first compare-and-swap has the revision 4.
+    assert!(finding["revisions"][0].as_i64() > Some(4), "{finding}");
+}
+
+/// `--deny` fails a warning, `--allow` accepts a failure, and they cannot name the same rule.
+#[test]
+fn denied_and_allowed_rules() {
+    let service = format!("{EXAMPLES}/service.py");
+    let run =
+        |flag, bug| test(&[IMPATIENT, "--only=lease-expiry", flag], &["python3", &service, bug]);
+    let denied = run("--deny=lost-key", "--bug=lost-key");
+    denied.assert(1, &[("lease-expiry", "failed")]);
+    assert!(denied.file("junit.xml").contains(r#"<failure type="lost-key""#));
+    run("--allow=dead-lease,lost-key", "--bug=dead-lease").assert(0, &[("lease-expiry", "passed")]);
+    test(&["--deny=watch-gap", "--allow-gaps"], &["true"]).assert(2, &[]);
+}
+
+/// A program must log in again when its token has expired. If it cannot log in at all, the refusal is
+/// quoted.
+#[test]
+fn tokens() {
+    let setup = r#"--setup="$SYNOD" user add root:secret && "$SYNOD" auth enable"#;
+    let login = format!("{EXAMPLES}/login.py");
+    let finished = test(&[setup, "--only=compaction,token-expiry"], &["python3", &login]);
+    finished.assert(0, &[("compaction", "passed"), ("token-expiry", "passed")]);
+
+    let flags = [setup, IMPATIENT, "--only=token-expiry", "--allow=dead-watch"];
+    let finished = test(&flags, &["python3", &login, "--bug=dead-token"]);
+    finished.assert(1, &[("token-expiry", "failed")]);
+    assert_eq!(finished.scenario("token-expiry")["failure"], "dead-token");
+
+    let finished = test(&["--observe=1"], &["python3", &login]);
+    finished.assert(3, &[("no-fault", "not exercised")]);
+    let reason = finished.scenario("no-fault")["reason"].to_string();
+    assert!(reason.contains("authentication is not enabled"), "{reason}");
+}
+
+/// A program that always crashes does not pass, even if it outlives the first run without a fault.
+#[test]
+fn a_crash_without_a_fault() {
+    let program = "import sys, time
+sys.path.append(sys.argv[1])
+from gateway import encode, stream
+watch = stream('watch', {'create_request': {'key': encode('key')}})
+next(watch)
+time.sleep(4)
+sys.exit('out of memory')";
+    for observe in ["--observe=1", "--observe=30"] {
+        let finished = test(&[observe, "--only=compaction"], &["python3", "-c", program, EXAMPLES]);
+        finished.assert(3, &[]);
+        assert!(finished.output.contains("fails even without a fault"), "{}", finished.output);
+        assert!(finished.file("junit.xml").contains(r#"<error type="exited""#));
+    }
 }
 
 /// Over gRPC, a resumed watch gets each event once. A program that exits is not wrong.
@@ -202,7 +259,7 @@ fn nothing_is_exercised() {
     let finished = test(&[], &["sh", "-c", "echo 'no <config>'; exit 7"]);
     finished.assert(3, &[("no-fault", "not exercised"), ("partition", "not exercised")]);
     let junit = finished.file("junit.xml");
-    assert!(junit.contains(r#"errors="6""#) && junit.contains("no &lt;config&gt;"), "{junit}");
+    assert!(junit.contains(r#"errors="7""#) && junit.contains("no &lt;config&gt;"), "{junit}");
 }
 
 /// A test that cannot run names the cause. If its port is taken, it runs no command.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use synod_harness::parse::positive_seconds;
 
+use crate::rules::{Policy, Rule};
 use crate::scenario::Scenario;
 
 /// Test how a program that uses etcd handles faults
@@ -16,7 +17,8 @@ use crate::scenario::Scenario;
 #[command(
     args_override_self = true,
     after_help = "Exit status: 0 no scenario failed, 1 a scenario failed, 2 the test could not run, \
-                  3 no fault (or not every fault of --only) was exercised, 130 interrupted."
+                  3 the program failed without a fault, or no fault (or not every fault of --only) \
+                  was exercised, 130 interrupted."
 )]
 pub struct Args {
     /// The store's port on 127.0.0.1; 0 chooses a free one
@@ -34,9 +36,15 @@ pub struct Args {
     /// How long the run without a fault waits for a new kind of request: a watch, a lease or a write
     #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = positive_seconds)]
     pub(crate) observe: Duration,
-    /// Allow a resumed watch to skip revisions, as a tail of live events does
+    /// Fail if the program breaks one of these rules, instead of warning
+    #[arg(long, value_name = "RULES", value_delimiter = ',')]
+    deny: Vec<Rule>,
+    /// Do not report these rules
+    #[arg(long, value_name = "RULES", value_delimiter = ',')]
+    allow: Vec<Rule>,
+    /// Allow a resumed watch to skip revisions, as a tail of live events does: --allow watch-gap
     #[arg(long)]
-    pub(crate) allow_gaps: bool,
+    allow_gaps: bool,
 
     /// Directory for the results; DIR/latest links to the last test
     #[arg(long, value_name = "DIR", default_value = "store", help_heading = "Output")]
@@ -55,6 +63,16 @@ pub struct Args {
 }
 
 impl Args {
+    /// The settings for the rules. Fails if the flags contradict each other.
+    pub(crate) fn policy(&self) -> anyhow::Result<Policy> {
+        let mut allowed = self.allow.clone();
+        allowed.extend(self.allow_gaps.then_some(Rule::WatchGap));
+        if let Some(rule) = self.deny.iter().find(|rule| allowed.contains(rule)) {
+            anyhow::bail!("{} is both allowed and denied; remove one of the flags", rule.name());
+        }
+        Ok(Policy { timeout: self.timeout, allowed, denied: self.deny.clone() })
+    }
+
     /// The selected scenarios that have a fault.
     pub(crate) fn fault_scenarios(&self) -> impl Iterator<Item = Scenario> {
         let all = Scenario::value_variants().iter().copied();

@@ -69,12 +69,31 @@ pub(crate) enum Event {
         lease: LeaseId,
         ttl: Duration,
     },
-    /// A response that no rule reads.
+    /// An error, or a response whose contents no rule reads.
     Other {
         method: Method,
         error: Option<String>,
     },
     Fault(Fault),
+}
+
+impl Event {
+    /// The error with which the store has refused or ended a call.
+    pub(crate) fn error(&self) -> Option<&str> {
+        match self {
+            Event::Other { error, .. } => error.as_deref(),
+            Event::WatchCanceled { watch: None, reason, .. } => Some(reason),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is_token_refusal(&self) -> bool {
+        self.error().is_some_and(synod_client::is_token_refusal)
+    }
+
+    pub(crate) fn is_fault(&self) -> bool {
+        matches!(self, Event::Fault(_))
+    }
 }
 
 /// A request for a watch, with its response "created".
@@ -131,6 +150,14 @@ pub(crate) enum WriteKind {
     Update,
 }
 
+/// Selects the write that gets a timeout. It names no key, because keys may differ between runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct WriteRank {
+    pub(crate) kind: WriteKind,
+    /// How many earlier writes of this kind have changed the same key.
+    pub(crate) repetitions: usize,
+}
+
 /// A step of a scenario.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Fault {
@@ -144,6 +171,7 @@ pub(crate) enum Fault {
     KeepAlivesHeld,
     LeaseEnded(LeaseEnd),
     WriteTimedOut(Write),
+    TokensExpired,
     CutOff {
         member: usize,
     },
@@ -267,6 +295,7 @@ impl fmt::Display for Fault {
             }
             Fault::LeaseEnded(LeaseEnd { lease, .. }) => write!(f, "{lease} has ended"),
             Fault::WriteTimedOut(write) => write!(f, "{write}, but the response is a timeout"),
+            Fault::TokensExpired => write!(f, "all tokens expire"),
             Fault::CutOff { member } => write!(f, "m{member} is cut off from the other members"),
             Fault::LeaderLost { member } => write!(f, "m{member} reports that it has no leader"),
         }

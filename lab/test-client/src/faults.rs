@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 
-use crate::event::{Fault, LeaseEnd};
+use crate::event::{Fault, LeaseEnd, WriteRank};
 use crate::recorder::Recorder;
 use crate::rules::Activity;
 use crate::run::{Run, Stop};
@@ -30,6 +30,9 @@ const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// new problem.
 const TIMEOUTS_PER_RUN_MAX: u32 = 4;
 
+/// How many repetitions of a write `synod test-client` lets pass before it injects the timeout.
+const SKIPPED_WRITES_MAX: usize = 10;
+
 /// Plays a scenario to its end. `usual` is the program's activity in the run without a fault.
 pub(crate) async fn play(
     run: &mut Run<'_>,
@@ -43,6 +46,7 @@ pub(crate) async fn play(
         Scenario::LeaseExpiry => expire_leases(run).await?,
         Scenario::WriteTimeout => time_out_write(run, usual).await?,
         Scenario::Partition => cut_off(run, usual).await?,
+        Scenario::TokenExpiry => expire_tokens(run, usual).await?,
     }
     let limit = (run.args.timeout + CONFIRMATION_TIME) * TIMEOUTS_PER_RUN_MAX;
     run.wait_steady(CONFIRMATION_TIME, limit, |recorder| recorder.assess().is_decided()).await
@@ -60,7 +64,8 @@ async fn await_trigger(
 async fn observe(run: &mut Run<'_>) -> Result<(), Stop> {
     await_trigger(run, |recorder| recorder.judge.activity.has_called).await?;
     let triggers = |activity: Activity| {
-        (activity.created_watches > 0, activity.longest_ttl.is_some(), activity.riskiest_write)
+        let has_lease = activity.longest_ttl.is_some();
+        (activity.created_watches > 0, has_lease, activity.riskiest_write, activity.has_logged_in)
     };
     loop {
         let known = run.relay.recorder().judge.activity;
@@ -204,10 +209,34 @@ fn hold_limit(ttl_seconds: i64) -> Duration {
     if is_long { AWAITED_TTL_MAX / 2 } else { AWAITED_TTL_MAX * 2 }
 }
 
-/// Aims at the program's riskiest kind of write. Its very first write often only initializes a key.
+/// Aims at the middle of the program's repeated writes. Its first writes often only initialize a key,
+/// and a timeout there just ends the program. Without repetitions, the riskiest write is the target.
 async fn time_out_write(run: &mut Run<'_>, usual: &Activity) -> Result<(), Stop> {
-    run.relay.switch(|switches| switches.times_out = usual.riskiest_write);
+    let target = match usual.repeated_write {
+        Some(WriteRank { kind, repetitions }) => {
+            WriteRank { kind, repetitions: repetitions.div_ceil(2).min(SKIPPED_WRITES_MAX) }
+        }
+        None => WriteRank { kind: usual.riskiest_write.unwrap_or_default(), repetitions: 0 },
+    };
+    run.relay.switch(|switches| switches.times_out = Some(target));
     await_trigger(run, |recorder| !recorder.faults.is_empty()).await
+}
+
+/// An open watch outlives its token. It dies only when it is resumed with that token, so the
+/// connections break too.
+async fn expire_tokens(run: &mut Run<'_>, usual: &Activity) -> Result<(), Stop> {
+    await_trigger(run, |recorder| recorder.judge.activity.has_logged_in).await?;
+    if usual.created_watches > 0 {
+        await_watches(run, usual).await?;
+    } else {
+        run.pause(REACTION_TIME).await?;
+    }
+    run.relay.break_connections();
+    run.store.expire_tokens().await?;
+    run.relay.record_fault(Fault::TokensExpired);
+    advance_revision(run).await?;
+    run.relay.switch(|switches| switches.holds_connections = false);
+    Ok(())
 }
 
 async fn cut_off(run: &mut Run<'_>, usual: &Activity) -> Result<(), Stop> {

@@ -35,7 +35,7 @@ mod store;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use synod_harness::store::Store as ResultDirectory;
@@ -47,6 +47,9 @@ use report::{Outcome, Report};
 use rules::Activity;
 use run::{Run, Stop};
 use scenario::Scenario;
+
+/// How much later than in an earlier run a program may crash for the same reason.
+const CRASH_MARGIN: Duration = Duration::from_secs(2);
 
 /// Runs `synod test-client`. It handles Ctrl-C and stops all children of this process, so call it
 /// once, from `main`.
@@ -68,6 +71,7 @@ pub fn run(args: &Args) -> ExitCode {
 }
 
 fn run_scenarios(args: &Args, report: &mut Report) -> Result<()> {
+    args.policy()?;
     let free_port = Port::reserve().context("cannot open a port")?;
     let port = if args.port == 0 { free_port.number() } else { args.port };
     let endpoint = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
@@ -75,37 +79,55 @@ fn run_scenarios(args: &Args, report: &mut Report) -> Result<()> {
     let directory = results.create_run()?;
     results.link_latest(&directory);
 
-    let outcome = run_once(args, Scenario::NoFault, &Activity::default(), endpoint, &directory)?;
+    let without_fault = |name: &str, lifetime| {
+        let logs = directory.join(name);
+        run_once(args, Scenario::NoFault, &Activity::default(), lifetime, endpoint, &logs)
+    };
+    let outcome = without_fault(Scenario::NoFault.name(), Duration::ZERO)?;
     let usual = outcome.activity;
     report.add(outcome);
     for scenario in args.fault_scenarios() {
         // Waiting for a trigger that the program never sends would cost the whole timeout.
         let outcome = if scenario.applies_to(&usual) {
-            run_once(args, scenario, &usual, endpoint, &directory)?
+            let logs = directory.join(scenario.name());
+            run_once(args, scenario, &usual, Duration::ZERO, endpoint, &logs)?
         } else {
             Outcome::without_run(scenario)
         };
         report.add(outcome);
     }
+    // A crash after a fault is acceptable. But the first run may have been too short to show that
+    // the program crashes anyway.
+    if let Some(lifetime) = report.unexplained_crash() {
+        let outcome = without_fault("no-fault-longer", lifetime + CRASH_MARGIN)?;
+        if outcome.fails_without_fault() {
+            report.add(outcome);
+        }
+    }
     report.finish(&directory)
 }
 
-/// Runs the program on a new store. `usual` is its activity in the run without a fault.
+/// Runs the program on a new store, for at least `lifetime`. `usual` is its activity in the run
+/// without a fault.
 fn run_once(
     args: &Args,
     scenario: Scenario,
     usual: &Activity,
+    lifetime: Duration,
     endpoint: SocketAddr,
-    results: &Path,
+    directory: &Path,
 ) -> Result<Outcome> {
     let started = Instant::now();
     // Each run has its own supervisor, so that no daemon of the program reaches the next store.
     let _supervisor = Supervisor::install()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let directory = results.join(scenario.name());
     runtime.block_on(async {
-        let mut run = Run::start(args, scenario, endpoint, &directory).await?;
-        let exit = match faults::play(&mut run, scenario, usual).await {
+        let mut run = Run::start(args, scenario, endpoint, directory).await?;
+        let mut ending = faults::play(&mut run, scenario, usual).await;
+        if ending.is_ok() {
+            ending = run.pause(lifetime.saturating_sub(run.now())).await;
+        }
+        let exit = match ending {
             Ok(()) | Err(Stop::NoTrigger) => None,
             Err(Stop::Exited(status)) => Some(status),
             Err(Stop::Error(error)) => return Err(error),
@@ -118,9 +140,11 @@ fn run_once(
             activity: recorder.judge.activity,
             faults: recorder.faults.clone(),
             findings: recorder.assess().findings,
+            last_error: recorder.judge.last_error.as_ref().map(ToString::to_string),
             exit,
+            lifetime: recorder.now(),
             duration: started.elapsed(),
-            directory: Some(directory.clone()),
+            directory: Some(directory.to_owned()),
         })
     })
 }

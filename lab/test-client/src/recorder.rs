@@ -68,14 +68,14 @@ impl Recorder {
                 self.error = Some(anyhow::Error::new(error).context("cannot write messages.log"));
             }
         }
-        if matches!(record.event, Event::Fault(_)) {
+        if record.event.is_fault() {
             self.faults.push(record);
         }
     }
 
     pub(crate) fn assess(&mut self) -> Assessment {
         let now = self.now();
-        self.judge.assess(now, self.policy)
+        self.judge.assess(now, &self.policy)
     }
 
     /// Writes the buffered lines of the log. Fails if the run cannot continue.

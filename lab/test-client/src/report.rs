@@ -54,8 +54,12 @@ pub(crate) struct Outcome {
     pub(crate) activity: Activity,
     pub(crate) faults: Vec<Record>,
     pub(crate) findings: Vec<Finding>,
+    /// The last call that the store has refused, with its error.
+    pub(crate) last_error: Option<String>,
     /// The program's status, if it has exited by itself.
     pub(crate) exit: Option<ExitStatus>,
+    /// For how long the program ran. `duration` includes the start of the store.
+    pub(crate) lifetime: Duration,
     pub(crate) duration: Duration,
     /// The directory of the logs. It is `None` if the program was not run.
     pub(crate) directory: Option<PathBuf>,
@@ -69,19 +73,36 @@ impl Outcome {
             activity: Activity::default(),
             faults: Vec::new(),
             findings: Vec::new(),
+            last_error: None,
             exit: None,
+            lifetime: Duration::ZERO,
             duration: Duration::ZERO,
             directory: None,
         }
     }
 
     fn failure(&self) -> Option<&Finding> {
-        self.findings.iter().find(|finding| finding.rule.is_failure())
+        self.findings.iter().find(|finding| finding.is_failure)
+    }
+
+    fn has_crashed(&self) -> bool {
+        self.exit.is_some_and(|status| !status.success())
+    }
+
+    /// Whether the program has crashed before any fault. Its other exits then prove nothing.
+    pub(crate) fn fails_without_fault(&self) -> bool {
+        self.has_crashed() && self.faults.is_empty()
+    }
+
+    /// Whether the scenario neither speaks for the program nor against it.
+    fn is_unknown(&self) -> bool {
+        self.verdict() == Verdict::NotExercised
+            || (self.fails_without_fault() && self.failure().is_none())
     }
 
     fn verdict(&self) -> Verdict {
         let is_exercised = match self.scenario {
-            Scenario::NoFault => self.activity.has_called,
+            Scenario::NoFault => self.activity.has_succeeded,
             _ => !self.faults.is_empty(),
         };
         if self.failure().is_some() {
@@ -102,6 +123,9 @@ impl Outcome {
         let trigger = self.scenario.trigger();
         let has_unrenewed_lease =
             self.scenario == Scenario::LeaseExpiry && self.activity.longest_ttl.is_some();
+        if let Some(error) = self.last_error.as_ref().filter(|_| !self.activity.has_succeeded) {
+            return Some(format!("every call was refused: {error}"));
+        }
         match (self.verdict(), self.exit) {
             (Verdict::NotExercised, Some(status)) => {
                 Some(format!("the program exited too early ({status})"))
@@ -123,7 +147,7 @@ impl Outcome {
         out.push('\n');
         for finding in self.findings.iter().take(PRINTED_FINDINGS_MAX) {
             _ = writeln!(out, "  {}: {}", finding.rule.name(), finding.summary);
-            for message in &finding.messages {
+            for message in finding.excerpt.lines() {
                 _ = writeln!(out, "  {message}");
             }
             _ = writeln!(out, "  Fix: {}", finding.rule.fix());
@@ -131,9 +155,8 @@ impl Outcome {
         if self.findings.len() > PRINTED_FINDINGS_MAX {
             _ = writeln!(out, "  results.json has all {} findings.", self.findings.len());
         }
-        let has_crashed = self.exit.is_some_and(|status| !status.success());
         if let Some(directory) = &self.directory
-            && (has_crashed || !self.activity.has_called)
+            && (self.has_crashed() || !self.activity.has_succeeded)
         {
             let output = synod_rig::log_tail(&directory.join(program::LOG), program::QUOTED_LINES);
             for line in output.lines() {
@@ -149,7 +172,7 @@ impl Outcome {
         json!({
             "scenario": self.scenario.name(),
             "verdict": verdict.name(),
-            "valid": (verdict != Verdict::NotExercised).then_some(verdict != Verdict::Failed),
+            "valid": (!self.is_unknown()).then_some(verdict != Verdict::Failed),
             "failure": self.failure().map(|finding| finding.rule.name()),
             "reason": self.reason(),
             "findings": self.findings.iter().map(finding_json).collect::<Vec<_>>(),
@@ -164,9 +187,14 @@ impl Outcome {
             Some(Finding { rule, summary, .. }) => {
                 Some(Problem { is_failure: true, class: rule.name(), message: summary.clone() })
             }
-            None if self.verdict() == Verdict::NotExercised => {
+            None if self.is_unknown() => {
                 let message = self.reason().unwrap_or_default();
-                Some(Problem { is_failure: false, class: "not-exercised", message })
+                let class = if self.verdict() == Verdict::NotExercised {
+                    "not-exercised"
+                } else {
+                    "exited"
+                };
+                Some(Problem { is_failure: false, class, message })
             }
             None => None,
         };
@@ -178,11 +206,11 @@ impl Outcome {
 fn finding_json(finding: &Finding) -> Value {
     json!({
         "rule": finding.rule.name(),
-        "severity": if finding.rule.is_failure() { "failure" } else { "warning" },
+        "severity": if finding.is_failure { "failure" } else { "warning" },
         "key": finding.key.as_deref().map(String::from_utf8_lossy),
         "revisions": finding.revisions,
         "summary": finding.summary,
-        "messages": finding.messages.iter().map(|line| line.trim_start()).collect::<Vec<_>>(),
+        "messages": finding.excerpt.lines().iter().map(|line| line.trim_start()).collect::<Vec<_>>(),
         "fix": finding.rule.fix(),
     })
 }
@@ -220,9 +248,26 @@ impl<'a> Report<'a> {
         self.outcomes.iter().filter(|outcome| outcome.verdict() == verdict).count()
     }
 
-    /// Whether the test has shown too little: no fault at all, or not all that the user has named.
+    fn fails_without_fault(&self) -> bool {
+        self.outcomes.iter().any(Outcome::fails_without_fault)
+    }
+
+    /// The age at which the program has crashed after a fault, if it may do so without one too.
+    pub(crate) fn unexplained_crash(&self) -> Option<Duration> {
+        let no_fault = self.outcomes.first()?;
+        if no_fault.exit.is_some() || self.exit_status() != 0 {
+            return None;
+        }
+        let crashes = self.outcomes.iter().filter(|outcome| outcome.has_crashed());
+        crashes.map(|outcome| outcome.lifetime).max().filter(|age| *age > no_fault.lifetime)
+    }
+
+    /// Whether the test has shown too little: the program does not work even without a fault, or got
+    /// no fault at all, or not all that the user has named.
     fn is_inconclusive(&self) -> bool {
-        if self.args.only.is_empty() {
+        if self.fails_without_fault() {
+            true
+        } else if self.args.only.is_empty() {
             self.outcomes.iter().all(|outcome| outcome.faults.is_empty())
         } else {
             self.count(Verdict::NotExercised) > 0
@@ -254,7 +299,17 @@ impl<'a> Report<'a> {
             counts.join(", "),
             directory.display()
         ));
-        if self.is_inconclusive() && self.outcomes.iter().any(|outcome| outcome.exit.is_some()) {
+        let refusal = self.outcomes.first().and_then(|no_fault| no_fault.last_error.as_ref());
+        if let Some(error) = refusal.filter(|_| self.is_inconclusive()) {
+            self.print(&format!(
+                "Without a fault, the store refused a call: {error}\nEach run starts with an empty store. \
+                 Create the program's keys and users, and enable authentication, with --setup.\n"
+            ));
+        } else if self.fails_without_fault() {
+            self.print("The program fails even without a fault. It must keep running, in the foreground.\n");
+        } else if self.is_inconclusive()
+            && self.outcomes.iter().any(|outcome| outcome.exit.is_some())
+        {
             self.print("The program must keep running, in the foreground.\n");
         } else if !self.outcomes.iter().any(|outcome| outcome.activity.has_called) {
             self.print(

@@ -14,7 +14,6 @@ use crate::args::Args;
 use crate::program;
 use crate::recorder::Recorder;
 use crate::relay::{self, Relay, Route};
-use crate::rules::Policy;
 use crate::scenario::Scenario;
 use crate::store::Store;
 
@@ -66,9 +65,9 @@ impl<'a> Run<'a> {
         }
         let logs = directory.to_owned();
         let store = tokio::task::spawn_blocking(move || Store::start(&advertised, &logs)).await??;
+        store.add_own_user().await?;
 
-        let policy = Policy { timeout: args.timeout, allows_gaps: args.allow_gaps };
-        let recorder = Recorder::create(directory, policy)?;
+        let recorder = Recorder::create(directory, args.policy()?)?;
         let relay = Arc::new(Relay::new(store.cluster.endpoints(), store.program_member, recorder));
         for (listener, route) in listeners {
             tokio::spawn(relay::serve(relay.clone(), listener, route));
@@ -78,7 +77,7 @@ impl<'a> Run<'a> {
             // The setup's messages are not the program's, so the recording starts again.
             let mut recorder = relay.recorder();
             recorder.flush()?;
-            *recorder = Recorder::create(directory, policy)?;
+            *recorder = Recorder::create(directory, args.policy()?)?;
         }
         let program = program::start(&args.command, endpoint, &directory.join(program::LOG))?;
         Ok(Run { args, relay, program, store })

@@ -17,6 +17,8 @@ pub(crate) enum Scenario {
     WriteTimeout,
     /// The client's member is cut off from the other two, and its watch falls silent
     Partition,
+    /// The login's token expires, and the connection breaks; --setup must enable authentication
+    TokenExpiry,
 }
 
 impl Scenario {
@@ -28,6 +30,7 @@ impl Scenario {
             Scenario::LeaseExpiry => "lease-expiry",
             Scenario::WriteTimeout => "write-timeout",
             Scenario::Partition => "partition",
+            Scenario::TokenExpiry => "token-expiry",
         }
     }
 
@@ -38,6 +41,7 @@ impl Scenario {
             Scenario::Reconnect | Scenario::Compaction | Scenario::Partition => "open watch",
             Scenario::LeaseExpiry => "renewed lease",
             Scenario::WriteTimeout => "write",
+            Scenario::TokenExpiry => "successful login",
         }
     }
 
@@ -50,6 +54,7 @@ impl Scenario {
             }
             Scenario::LeaseExpiry => activity.longest_ttl.is_some(),
             Scenario::WriteTimeout => activity.riskiest_write.is_some(),
+            Scenario::TokenExpiry => activity.has_logged_in,
         }
     }
 }

@@ -20,6 +20,9 @@ const OWN_KEY: &str = "~synod-test-client";
 /// the program has not seen, which takes at least two.
 const OWN_WRITES: usize = 3;
 
+/// The name and the password of the user as which the test calls, if `--setup` enables authentication.
+const OWN_USER: &str = "synod-test-client";
+
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 pub(crate) struct Store {
@@ -43,12 +46,35 @@ impl Store {
         }
         let cluster = builder.prepare()?;
         for (member, address) in cluster.members().iter().zip(advertised) {
-            member.add_flags([format!("--advertise-client-urls=http://{address}")]);
+            // The passwords protect nothing, and a slow hash would delay every login.
+            let cheap_hashes = "--bcrypt-cost=4".to_owned();
+            member.add_flags([format!("--advertise-client-urls=http://{address}"), cheap_hashes]);
         }
         cluster.start_all()?;
         cluster.await_ready()?;
         let leader = cluster.await_leader()?;
         Ok(Store { cluster, program_member: (leader + 1) % size, healthy_member: leader })
+    }
+
+    /// Adds the test's user, while that needs no permission.
+    pub(crate) async fn add_own_user(&self) -> Result<()> {
+        let (name, password) = (OWN_USER.into(), OWN_USER.into());
+        let user = pb::AuthUserAddRequest { name, password, ..Default::default() };
+        match self.call(self.healthy_member, Method::UserAdd, &user).await {
+            // An attempt that timed out may have been applied.
+            Err(error) if format!("{error:#}").contains("already exists") => {}
+            result => result?,
+        }
+        let grant = pb::AuthUserGrantRoleRequest { user: OWN_USER.into(), role: "root".into() };
+        self.call(self.healthy_member, Method::UserGrantRole, &grant).await
+    }
+
+    /// Makes the store forget all tokens, as if their TTL had passed. No client may be connected,
+    /// because authentication is disabled for a moment.
+    pub(crate) async fn expire_tokens(&self) -> Result<()> {
+        let member = self.healthy_member;
+        self.call::<()>(member, Method::AuthDisable, &pb::AuthDisableRequest {}).await?;
+        self.call(member, Method::AuthEnable, &pb::AuthEnableRequest {}).await
     }
 
     /// Cuts a member off from the others.
@@ -103,7 +129,8 @@ impl Store {
         Ok(status.leader != 0)
     }
 
-    /// Calls a member, and retries while it is unavailable, as during an election.
+    /// Calls a member, and retries while it is unavailable, as during an election. It logs in if the
+    /// member asks for that.
     async fn call<Response: Message + Default>(
         &self,
         member: usize,
@@ -117,7 +144,8 @@ impl Store {
                 match client.call(method, request).await {
                     Err(CallError::Refused(text)) if text.ends_with("(gRPC code 14)") => {}
                     Err(CallError::Refused(text)) if synod_client::is_token_refusal(&text) => {
-                        bail!("authentication is enabled; the test needs a store without it");
+                        log_in(&mut client).await?;
+                        continue;
                     }
                     result => return Ok(result?),
                 }
@@ -128,4 +156,11 @@ impl Store {
         let result = tokio::time::timeout(WAIT_MAX, attempts).await.context("timed out").flatten();
         result.with_context(|| format!("the test's own {} request failed", method.name()))
     }
+}
+
+async fn log_in(client: &mut Client) -> Result<()> {
+    let login = pb::AuthenticateRequest { name: OWN_USER.into(), password: OWN_USER.into() };
+    let response: pb::AuthenticateResponse = client.call(Method::Authenticate, &login).await?;
+    client.set_metadata(vec![("token".to_owned(), response.token)]);
+    Ok(())
 }

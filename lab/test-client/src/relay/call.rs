@@ -157,7 +157,9 @@ impl Call {
         let relay = &self.connection.relay;
         if let Some(Event::Write(write)) = events.first()
             && write.is_applied()
-            && relay.switches().times_out.is_some_and(|kind| write.kind >= kind)
+            && let Some(target) = relay.switches().times_out
+            && write.kind >= target.kind
+            && relay.recorder().judge.write_counts.repetitions(write) >= target.repetitions
         {
             relay.switch(|switches| switches.times_out = None);
             relay.record_fault(Fault::WriteTimedOut(write.clone()));

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
-use crate::event::{CallId, Event, Fault, WriteKind};
+use crate::event::{CallId, Event, Fault, WriteRank};
 use crate::recorder::Recorder;
 
 /// Where a port of the relay leads.
@@ -32,8 +32,8 @@ pub(crate) struct Switches {
     /// Watches get neither events nor progress. Only a break may end this, because etcd never skips
     /// an event of an open watch.
     pub(crate) drops_watch_events: bool,
-    /// The next applied write of at least this kind gets a timeout.
-    pub(crate) times_out: Option<WriteKind>,
+    /// The next applied write of at least this kind and these repetitions gets a timeout.
+    pub(crate) times_out: Option<WriteRank>,
 }
 
 pub(crate) struct Relay {

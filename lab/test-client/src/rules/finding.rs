@@ -1,21 +1,18 @@
 //! The rules' names and fixes, and what a rule reports.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::event::Record;
-
-/// The messages that a finding of `synod test-client` quotes.
-const QUOTED_MESSAGES_MAX: usize = 10;
+use super::excerpt::Excerpt;
 
 /// A mistake that a program can make. Failures come first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(crate) enum Rule {
     DeadWatch,
     WatchGap,
     DeadLease,
+    DeadToken,
     LostKey,
     DoubleWrite,
     SilentWatch,
@@ -27,15 +24,17 @@ impl Rule {
             Rule::DeadWatch => "dead-watch",
             Rule::WatchGap => "watch-gap",
             Rule::DeadLease => "dead-lease",
+            Rule::DeadToken => "dead-token",
             Rule::LostKey => "lost-key",
             Rule::DoubleWrite => "double-write",
             Rule::SilentWatch => "silent-watch",
         }
     }
 
-    /// Whether the rule fails the test. The others are warnings: a correct program may break them.
-    pub(crate) fn is_failure(self) -> bool {
-        matches!(self, Rule::DeadWatch | Rule::WatchGap | Rule::DeadLease)
+    /// Whether the rule fails the test by default. The others are warnings: a correct program may
+    /// break them.
+    fn is_failure(self) -> bool {
+        matches!(self, Rule::DeadWatch | Rule::WatchGap | Rule::DeadLease | Rule::DeadToken)
     }
 
     /// The usual fix.
@@ -53,6 +52,10 @@ impl Rule {
             Rule::DeadLease => {
                 "Check each keep-alive response: a TTL of 0, or none, means that the lease has ended. \
                  Stop the work that the lease protects, then grant a new lease."
+            }
+            Rule::DeadToken => {
+                "When a call fails with \"invalid auth token\", log in again, and repeat the call with \
+                 the new token. A watch needs a new stream, because a stream keeps its first token."
             }
             Rule::LostKey => {
                 "When the lease ends, grant a new one and put the key again. Ignore this warning if \
@@ -81,32 +84,28 @@ pub(crate) struct Finding {
     /// The revisions that `summary` names.
     pub(crate) revisions: Vec<i64>,
     pub(crate) summary: String,
-    pub(crate) messages: Vec<String>,
+    pub(crate) excerpt: Excerpt,
+    /// Whether it fails the test, or is a warning.
+    pub(crate) is_failure: bool,
 }
 
-/// The last messages about one watch, lease or write.
-#[derive(Clone, Default)]
-pub(super) struct Excerpt(VecDeque<Record>);
-
-impl Excerpt {
-    pub(super) fn push(&mut self, record: &Record) {
-        if self.0.len() == QUOTED_MESSAGES_MAX {
-            self.0.pop_front();
-        }
-        self.0.push_back(record.clone());
-    }
-
-    pub(super) fn lines(&self) -> Vec<String> {
-        self.0.iter().map(Record::to_string).collect()
+impl Finding {
+    /// A finding that names no key and no revision.
+    pub(super) fn new(rule: Rule, summary: String, excerpt: &Excerpt) -> Finding {
+        let (excerpt, is_failure) = (excerpt.clone(), rule.is_failure());
+        Finding { rule, key: None, revisions: Vec::new(), summary, excerpt, is_failure }
     }
 }
 
 /// The user's settings for the rules.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(crate) struct Policy {
     /// What has not happened after this duration counts as never happening.
     pub(crate) timeout: Duration,
-    pub(crate) allows_gaps: bool,
+    /// The rules that are not reported.
+    pub(crate) allowed: Vec<Rule>,
+    /// The warnings that count as failures.
+    pub(crate) denied: Vec<Rule>,
 }
 
 /// The verdict at one moment.
@@ -125,7 +124,7 @@ impl Assessment {
 
     /// Whether the run may end: the program has failed, or has nothing left to recover from.
     pub(crate) fn is_decided(&self) -> bool {
-        !self.is_waiting || self.findings.iter().any(|finding| finding.rule.is_failure())
+        !self.is_waiting || self.findings.iter().any(|finding| finding.is_failure)
     }
 
     /// Keeps the run going for `duration` after `since`, but no longer than the timeout.
@@ -135,11 +134,23 @@ impl Assessment {
 
     /// Reports a problem that began at `since` if it has lasted for the timeout. Until then, the
     /// program may still recover.
-    pub(super) fn suspect(&mut self, since: Duration, finding: impl FnOnce() -> Finding) {
-        if self.now < since + self.policy.timeout {
+    pub(super) fn suspect(
+        &mut self,
+        rule: Rule,
+        since: Duration,
+        finding: impl FnOnce() -> Finding,
+    ) {
+        if self.now >= since + self.policy.timeout {
+            self.report(finding());
+        } else if !self.policy.allowed.contains(&rule) {
             self.is_waiting = true;
-        } else {
-            self.findings.push(finding());
+        }
+    }
+
+    pub(super) fn report(&mut self, mut finding: Finding) {
+        finding.is_failure |= self.policy.denied.contains(&finding.rule);
+        if !self.policy.allowed.contains(&finding.rule) {
+            self.findings.push(finding);
         }
     }
 }

@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::finding::{Assessment, Excerpt, Finding, Rule};
+use super::excerpt::Excerpt;
+use super::finding::{Assessment, Finding, Rule};
 use crate::event::{Event, Fault, LeaseEnd, LeaseId, Record};
-use crate::keys::quote;
+use crate::keys::{KeyRange, quote};
 
 /// How long a program may still renew a lease after it was notified of the lease's end.
 const RENEWAL_GRACE: Duration = Duration::from_secs(2);
@@ -122,23 +123,30 @@ impl Leases {
         }
     }
 
-    /// Whether a new key has taken the place of a lost key. Locks, elections and many registries
-    /// have the lease's ID in their keys, or a random name after the last slash.
+    /// Whether a new key has taken the place of a lost key.
     fn has_successor(&self, key: &[u8], ended_lease: LeaseId) -> bool {
-        let spellings = [format!("{:x}", ended_lease.0), ended_lease.0.to_string()];
-        let find = |id: &String| key.windows(id.len()).position(|part| part == id.as_bytes());
-        let before_id = &key[..spellings.iter().find_map(find).unwrap_or(key.len())];
-        let length = before_id.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
-        let parent = Bytes::copy_from_slice(&key[..length]);
+        let parent = parent(key, ended_lease);
         let following = self.keys.range(parent.clone()..);
         let mut siblings = following.take_while(|(other, _)| other.starts_with(&parent));
         siblings.any(|(_, sibling)| sibling.is_new && sibling.lease != ended_lease)
     }
 
+    /// Whether `old` has a leased key of the program, and `new` its successor with another lease.
+    pub(super) fn is_replaced_by(&self, old: &KeyRange, new: &KeyRange) -> bool {
+        let lease_in = |range: &KeyRange| {
+            let (key, leased) = self.keys.range(range.start().clone()..).next()?;
+            range.covers(&KeyRange::single(key)).then_some(leased.lease)
+        };
+        let (Some(old_lease), Some(new_lease)) = (lease_in(old), lease_in(new)) else {
+            return false;
+        };
+        old_lease != new_lease && new.start().starts_with(&parent(old.start(), old_lease))
+    }
+
     pub(super) fn assess(&self, assessment: &mut Assessment) {
         for (id, lease) in &self.leases {
             if let Some(delay) = lease.late_renewal {
-                assessment.findings.push(lease.dead_lease(*id, delay));
+                assessment.report(lease.dead_lease(*id, delay));
             } else if let Some(since) = lease.quiet_since {
                 // A program that has not noticed the end renews again within one TTL.
                 let next_renewal = if self.has_new_lease { Duration::ZERO } else { lease.ttl };
@@ -150,18 +158,29 @@ impl Leases {
             if self.has_successor(key, lease) {
                 continue;
             }
-            assessment.suspect(at, || Finding {
-                rule: Rule::LostKey,
-                key: Some(key.clone()),
-                revisions: vec![revision],
-                summary: format!(
+            assessment.suspect(Rule::LostKey, at, || {
+                let summary = format!(
                     "The key {} was deleted with {lease} by revision {revision}, and was not put again in {seconds} s.",
                     quote(key)
-                ),
-                messages: self.leases[&lease].excerpt.lines(),
+                );
+                Finding {
+                    key: Some(key.clone()),
+                    revisions: vec![revision],
+                    ..Finding::new(Rule::LostKey, summary, &self.leases[&lease].excerpt)
+                }
             });
         }
     }
+}
+
+/// What a leased key has in common with its successors. Locks, elections and many registries have the
+/// lease's ID in their keys, or a random name after the last slash.
+fn parent(key: &[u8], lease: LeaseId) -> Bytes {
+    let spellings = [format!("{:x}", lease.0), lease.0.to_string()];
+    let find = |id: &String| key.windows(id.len()).position(|part| part == id.as_bytes());
+    let before_id = &key[..spellings.iter().find_map(find).unwrap_or(key.len())];
+    let length = before_id.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
+    Bytes::copy_from_slice(&key[..length])
 }
 
 impl Lease {
@@ -187,16 +206,11 @@ impl Lease {
     }
 
     fn dead_lease(&self, id: LeaseId, delay: Duration) -> Finding {
-        let mut finding = Finding {
-            rule: Rule::DeadLease,
-            key: None,
-            revisions: Vec::new(),
-            summary: format!(
-                "The program still renewed {id} {:.1} s after it was notified that the lease has ended.",
-                delay.as_secs_f64()
-            ),
-            messages: self.excerpt.lines(),
-        };
+        let summary = format!(
+            "The program still renewed {id} {:.1} s after it was notified that the lease has ended.",
+            delay.as_secs_f64()
+        );
+        let mut finding = Finding::new(Rule::DeadLease, summary, &self.excerpt);
         if let Some(LeaseEnd { keys, revision, .. }) = &self.end
             && let Some(key) = keys.first()
         {

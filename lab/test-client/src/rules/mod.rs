@@ -6,25 +6,34 @@
 //! A false accusation costs more than a missed bug. So where a correct and a wrong program send the
 //! same messages, the rules assume the correct program.
 
+mod excerpt;
 mod finding;
 mod leases;
 #[cfg(test)]
 mod tests;
+mod tokens;
 mod watches;
 mod writes;
 
 use std::time::Duration;
 
-pub(crate) use self::finding::{Assessment, Finding, Policy};
+use synod_api::Method;
+
+use self::excerpt::Excerpt;
+pub(crate) use self::finding::{Assessment, Finding, Policy, Rule};
 use self::leases::Leases;
+use self::tokens::Tokens;
 use self::watches::Watches;
-use self::writes::Writes;
-use crate::event::{Event, Record, WriteKind};
+use self::writes::{WriteCounts, Writes};
+use crate::event::{Event, Record, WriteKind, WriteRank};
 
 /// The kinds of requests that a program has sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Activity {
     pub(crate) has_called: bool,
+    /// Whether the store has answered some call without an error.
+    pub(crate) has_succeeded: bool,
+    pub(crate) has_logged_in: bool,
     /// The watches so far, and how many of them are still open.
     pub(crate) created_watches: usize,
     pub(crate) open_watches: usize,
@@ -32,12 +41,17 @@ pub(crate) struct Activity {
     pub(crate) longest_ttl: Option<Duration>,
     /// `None` if no write was applied.
     pub(crate) riskiest_write: Option<WriteKind>,
+    /// The riskiest kind of write that has changed a key twice, with the most repetitions of that kind.
+    pub(crate) repeated_write: Option<WriteRank>,
 }
 
 impl Activity {
     fn observe(&mut self, event: &Event) {
         self.has_called = true;
+        let is_request = matches!(event, Event::KeepAlive { .. } | Event::WatchClosed { .. });
+        self.has_succeeded |= !is_request && event.error().is_none();
         match event {
+            Event::Other { method: Method::Authenticate, error: None } => self.has_logged_in = true,
             Event::WatchCreated(_) => self.created_watches += 1,
             Event::LeaseGranted { ttl, .. } | Event::KeepAliveResponse { ttl, .. } => {
                 self.longest_ttl = self.longest_ttl.max(Some(*ttl));
@@ -56,7 +70,11 @@ pub(crate) struct Judge {
     pub(crate) activity: Activity,
     pub(crate) watches: Watches,
     pub(crate) leases: Leases,
+    pub(crate) write_counts: WriteCounts,
+    pub(crate) last_error: Option<Event>,
     writes: Writes,
+    tokens: Tokens,
+    faults: Excerpt,
     last_record_at: Duration,
 }
 
@@ -70,16 +88,36 @@ impl Judge {
         self.activity.open_watches = self.watches.open_count();
         self.leases.observe(record);
         self.writes.observe(record);
+        self.tokens.observe(record);
+        if matches!(record.event, Event::WatchCreated(_) | Event::Write(_)) {
+            self.watches.follow_moves(|old, new| self.leases.is_replaced_by(old, new));
+        }
+        match &record.event {
+            Event::Write(write) => {
+                let rank =
+                    WriteRank { kind: write.kind, repetitions: self.write_counts.add(write) };
+                if rank.repetitions > 0 {
+                    self.activity.repeated_write = self.activity.repeated_write.max(Some(rank));
+                }
+            }
+            Event::Fault(_) => self.faults.push(record),
+            event if event.error().is_some() => self.last_error = Some(event.clone()),
+            _ => {}
+        }
     }
 
     /// The verdict at the time `now`, with failures before warnings.
-    pub(crate) fn assess(&self, now: Duration, policy: Policy) -> Assessment {
+    pub(crate) fn assess(&self, now: Duration, policy: &Policy) -> Assessment {
         assert!(now >= self.last_record_at, "a verdict follows its records");
-        let mut assessment = Assessment::new(now, policy);
+        let mut assessment = Assessment::new(now, policy.clone());
         self.watches.assess(&mut assessment);
         self.leases.assess(&mut assessment);
         self.writes.assess(&mut assessment);
-        assessment.findings.sort_by_key(|finding| finding.rule);
+        self.tokens.assess(&mut assessment);
+        for finding in &mut assessment.findings {
+            finding.excerpt.ensure_faults(&self.faults);
+        }
+        assessment.findings.sort_by_key(|finding| (!finding.is_failure, finding.rule));
         assessment
     }
 }

@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
+use synod_api::Method;
+
 use super::finding::Rule;
 use super::{Assessment, Judge, Policy};
 use crate::event::{CallId, Event, Fault, LeaseEnd, LeaseId, NewWatch, Record, Write};
 use crate::keys::KeyRange;
 
-const POLICY: Policy = Policy { timeout: Duration::from_secs(45), allows_gaps: false };
+const POLICY: Policy =
+    Policy { timeout: Duration::from_secs(45), allowed: Vec::new(), denied: Vec::new() };
 const BREAK: Event = Event::Fault(Fault::ConnectionsBroken);
 const COMPACTION: Event = Event::Fault(Fault::Compacted { revision: 9 });
 const HOLD: Event = Event::Fault(Fault::KeepAlivesHeld);
@@ -20,7 +23,7 @@ fn assess(events: &[Event], seconds: u64, policy: Policy) -> Assessment {
     for (index, event) in (0..).zip(events) {
         judge.observe(&Record { at: Duration::from_millis(500 * index), event: event.clone() });
     }
-    judge.assess(Duration::from_secs(seconds), policy)
+    judge.assess(Duration::from_secs(seconds), &policy)
 }
 
 /// The final findings, each with its revisions.
@@ -111,7 +114,9 @@ fn gaps() {
         (vec![watch(1, 5), BREAK, COMPACTION, watch(2, 5), canceled(2), watch(3, 9)], 8),
     ] {
         assert_eq!(findings(&events), [(Rule::WatchGap, vec![5, last])], "{events:?}");
-        assert!(assess(&events, 100, Policy { allows_gaps: true, ..POLICY }).findings.is_empty());
+        let policy = Policy { allowed: vec![Rule::WatchGap], ..POLICY };
+        assert!(!assess(&events, 10, policy.clone()).is_waiting);
+        assert!(assess(&events, 100, policy).findings.is_empty());
     }
 }
 
@@ -195,4 +200,51 @@ fn double_writes() {
     assert_eq!(findings(&[timeout(), read("n", 7), put("n", 0)]), []);
     let plain_timeout = Event::Fault(Fault::WriteTimedOut(write("n", 0)));
     assert_eq!(findings(&[plain_timeout, put("n", 0), put("n", 0)]), []);
+}
+
+/// A watch may move to the key of a new lease, but not to other keys, and not for two watches.
+#[test]
+fn moved_watches() {
+    let after_break = |rest: &[Event]| {
+        findings(&[&[put("s/1", 1), watch_of("s/1", 1, 5), BREAK], rest].concat()).len()
+    };
+    assert_eq!(after_break(&[put("s/2", 2), watch_of("s/2", 2, 0)]), 0);
+    assert_eq!(after_break(&[watch_of("s/2", 2, 0), put("s/2", 2)]), 0);
+    assert_eq!(after_break(&[put("s/2", 2)]), 1);
+    assert_eq!(after_break(&[put("s/2", 1), watch_of("s/2", 2, 0)]), 1);
+    assert_eq!(after_break(&[put("t/2", 2), watch_of("t/2", 2, 0)]), 1);
+    let second =
+        [put("s/3", 3), watch_of("s/3", 3, 5), BREAK, put("s/2", 2), watch_of("s/2", 2, 0)];
+    assert_eq!(after_break(&second), 1);
+}
+
+/// Refusals of the token must end. A login is not enough, and a single refusal proves nothing.
+#[test]
+fn dead_tokens() {
+    let error = Some("etcdserver: invalid auth token".to_owned());
+    let refusal = || Event::Other { method: Method::Put, error: error.clone() };
+    let login = || Event::Other { method: Method::Authenticate, error: None };
+    let after_expiry = |rest: &[Event]| {
+        findings(&[&[login(), Event::Fault(Fault::TokensExpired), refusal()], rest].concat())
+    };
+    assert_eq!(after_expiry(&[login(), refusal()]), [(Rule::DeadToken, vec![])]);
+    assert_eq!(after_expiry(&[refusal(), refusal(), login(), put("a", 0)]), []);
+    assert_eq!(after_expiry(&[refusal()]), []);
+}
+
+/// A finding quotes its fault after any number of messages, also if its watch is younger.
+#[test]
+fn findings_quote_their_faults() {
+    let quoted =
+        |events: &[Event]| assess(events, 100, POLICY).findings[0].excerpt.lines().join("\n");
+    let mut events = vec![put("a/1", 1), HOLD, lease_end(&["a/1"])];
+    events.extend((0..12).flat_map(|_| [RENEWAL, NOTICE]));
+    let text = quoted(&events);
+    assert!(text.contains("are held") && text.contains("TTL 0 (12 times)"), "{text}");
+
+    let mut events = vec![watch(1, 5), BREAK, COMPACTION];
+    events.extend((2..20).flat_map(|call| [watch(call, 5), canceled(call)]));
+    let text = quoted(&events);
+    assert!(text.contains("connections break") && text.contains("watch 19.0"), "{text}");
+    assert!(quoted(&[COMPACTION, watch(1, 5), canceled(1)]).contains("is compacted"));
 }

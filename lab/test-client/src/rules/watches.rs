@@ -6,7 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::finding::{Assessment, Excerpt, Finding, Rule};
+use synod_api::Method;
+
+use super::excerpt::Excerpt;
+use super::finding::{Assessment, Finding, Rule};
 use crate::event::{CallId, Event, Fault, NewWatch, Record};
 use crate::keys::KeyRange;
 
@@ -37,6 +40,8 @@ struct WatchedRange {
     /// The watches from a compacted revision since the last working watch.
     compacted_attempts: usize,
     gap: Option<Gap>,
+    /// When the range was first watched. It is `None` once the range has replaced another one.
+    new_since: Option<Duration>,
     excerpt: Excerpt,
 }
 
@@ -82,7 +87,31 @@ impl Watches {
                 }
             }
             Event::Fault(fault) => self.on_fault(fault, record),
+            // A watch that is refused has no range, so the refusal may explain any ended watch.
+            Event::Other { method: Method::Watch, error: Some(_) } => {
+                for state in self.ranges.values_mut().filter(|state| state.ended_at.is_some()) {
+                    state.excerpt.push(record);
+                }
+            }
             _ => {}
+        }
+    }
+
+    /// Excuses each ended watch that has moved to a new range, as a service's watch of its own
+    /// registration does. A new range stands for one old range only.
+    pub(super) fn follow_moves(&mut self, is_replaced_by: impl Fn(&KeyRange, &KeyRange) -> bool) {
+        let ended =
+            self.ranges.iter().filter_map(|(range, state)| Some((range.clone(), state.ended_at?)));
+        for (old, ended_at) in ended.collect::<Vec<_>>() {
+            let successor = self.ranges.iter_mut().find(|(new, state)| {
+                state.new_since >= Some(ended_at)
+                    && !state.working.is_empty()
+                    && is_replaced_by(&old, new)
+            });
+            let Some((_, successor)) = successor else { continue };
+            successor.new_since = None;
+            self.open.retain(|_, range| *range != old);
+            self.ranges.remove(&old);
         }
     }
 
@@ -135,7 +164,8 @@ impl Watches {
             }
         }
         self.open.insert(id, watch.range.clone());
-        let state = self.ranges.entry(watch.range.clone()).or_default();
+        let new = || WatchedRange { new_since: Some(record.at), ..WatchedRange::default() };
+        let state = self.ranges.entry(watch.range.clone()).or_insert_with(new);
         state.excerpt.push(record);
         if is_compacted {
             state.compacted_attempts += 1;
@@ -187,17 +217,15 @@ impl Watches {
         let seconds = assessment.policy.timeout.as_secs_f64();
         for (range, state) in &self.ranges {
             if let Some(ended_at) = state.ended_at {
-                assessment.suspect(ended_at, || state.dead_watch(range, seconds));
+                assessment.suspect(Rule::DeadWatch, ended_at, || state.dead_watch(range, seconds));
             }
-            if let Some(gap) = &state.gap
-                && !assessment.policy.allows_gaps
-            {
-                assessment.suspect(gap.at, || gap.finding(range, seconds));
+            if let Some(gap) = &state.gap {
+                assessment.suspect(Rule::WatchGap, gap.at, || gap.finding(range, seconds));
             }
             if let Some((member, since)) = self.isolation
                 && state.depends_on(member)
             {
-                assessment.suspect(since, || state.silent_watch(range, seconds));
+                assessment.suspect(Rule::SilentWatch, since, || state.silent_watch(range, seconds));
             }
         }
     }
@@ -246,11 +274,9 @@ impl WatchedRange {
 
     fn finding(&self, rule: Rule, range: &KeyRange, summary: String) -> Finding {
         Finding {
-            rule,
             key: Some(range.start().clone()),
             revisions: vec![self.known_revision],
-            summary,
-            messages: self.excerpt.lines(),
+            ..Finding::new(rule, summary, &self.excerpt)
         }
     }
 }
@@ -258,15 +284,14 @@ impl WatchedRange {
 impl Gap {
     fn finding(&self, range: &KeyRange, seconds: f64) -> Finding {
         let Gap { first, last, .. } = *self;
+        let summary = format!(
+            "The resumed watch of {range} skipped revisions {first} to {last}, and no list \
+             followed in {seconds} s. The program would miss any change in those revisions."
+        );
         Finding {
-            rule: Rule::WatchGap,
             key: Some(range.start().clone()),
             revisions: vec![first, last],
-            summary: format!(
-                "The resumed watch of {range} skipped revisions {first} to {last}, and no list \
-                 followed in {seconds} s. The program would miss any change in those revisions."
-            ),
-            messages: self.excerpt.lines(),
+            ..Finding::new(Rule::WatchGap, summary, &self.excerpt)
         }
     }
 }

@@ -4,14 +4,42 @@
 //! on the first attempt's write. The layer above takes that for a conflict with another client, and
 //! makes its change a second time. A repeated plain put is harmless, and is no finding.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::finding::{Assessment, Excerpt, Finding, Rule};
-use crate::event::{Event, Fault, Record, Write};
+use super::excerpt::Excerpt;
+use super::finding::{Assessment, Finding, Rule};
+use crate::event::{Event, Fault, Record, Write, WriteKind};
 use crate::keys::KeyRange;
 
 /// How long `synod test-client` waits for each step of a retry after a write has timed out.
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// The different keys whose writes `synod test-client` counts.
+const COUNTED_KEYS_MAX: usize = 10_000;
+
+/// How often each kind of write has changed each key.
+#[derive(Default)]
+pub(crate) struct WriteCounts(BTreeMap<(WriteKind, KeyRange), usize>);
+
+impl WriteCounts {
+    /// The most writes of this kind that have changed one of its keys.
+    pub(crate) fn repetitions(&self, write: &Write) -> usize {
+        let counts = write.changed().filter_map(|range| self.0.get(&(write.kind, range)));
+        counts.max().copied().unwrap_or(0)
+    }
+
+    /// Counts a write, and returns its repetitions before it.
+    pub(super) fn add(&mut self, write: &Write) -> usize {
+        let repetitions = self.repetitions(write);
+        for key in write.changed().map(|range| (write.kind, range)) {
+            if self.0.len() < COUNTED_KEYS_MAX || self.0.contains_key(&key) {
+                *self.0.entry(key).or_default() += 1;
+            }
+        }
+        repetitions
+    }
+}
 
 /// The transaction that has timed out, if any. A run has at most one.
 #[derive(Default)]
@@ -62,18 +90,19 @@ impl Writes {
                 assessment.wait(*since, RETRY_WAIT_MAX);
             }
             RetryStage::Continued => {}
-            RetryStage::WrittenAgain { range, revision } => assessment.findings.push(Finding {
-                rule: Rule::DoubleWrite,
-                key: Some(range.start().clone()),
-                revisions: vec![write.revision, *revision],
-                summary: format!(
+            RetryStage::WrittenAgain { range, revision } => {
+                let summary = format!(
                     "A transaction on {range} was applied at revision {}, but timed out. The program \
                      repeated it, failed on its own write, and wrote again at revision {revision}. One \
                      change may have been applied twice.",
                     write.revision
-                ),
-                messages: excerpt.lines(),
-            }),
+                );
+                assessment.report(Finding {
+                    key: Some(range.start().clone()),
+                    revisions: vec![write.revision, *revision],
+                    ..Finding::new(Rule::DoubleWrite, summary, excerpt)
+                });
+            }
         }
     }
 }
