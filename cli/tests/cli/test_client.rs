@@ -190,8 +190,8 @@ fn denied_and_allowed_rules() {
 fn tokens() {
     let setup = r#"--setup="$SYNOD" user add root:secret && "$SYNOD" auth enable"#;
     let login = format!("{EXAMPLES}/login.py");
-    let finished = test(&[setup, "--only=compaction,token-expiry"], &["python3", &login]);
-    finished.assert(0, &[("compaction", "passed"), ("token-expiry", "passed")]);
+    let finished = test(&[setup, "--only=partition,token-expiry"], &["python3", &login]);
+    finished.assert(0, &[("partition", "passed"), ("token-expiry", "passed")]);
 
     let flags = [setup, IMPATIENT, "--only=token-expiry", "--allow=dead-watch"];
     let finished = test(&flags, &["python3", &login, "--bug=dead-token"]);

@@ -242,6 +242,8 @@ async fn expire_tokens(run: &mut Run<'_>, usual: &Activity) -> Result<(), Stop> 
 async fn cut_off(run: &mut Run<'_>, usual: &Activity) -> Result<(), Stop> {
     await_watches(run, usual).await?;
     let member = run.relay.recorder().judge.watches.member().ok_or(Stop::NoTrigger)?;
+    // This logs in, if that is needed, while the member can still learn the token.
+    run.store.has_leader(member).await?;
     run.store.cut_off(member);
     run.relay.record_fault(Fault::CutOff { member });
     run.relay.switch(|switches| switches.member = run.store.healthy_member);

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use parking_lot::Mutex;
 use prost::Message;
 use synod_api::{Method, etcdserverpb as pb};
 use synod_client::{CallError, Client};
@@ -31,6 +32,8 @@ pub(crate) struct Store {
     pub(crate) program_member: usize,
     /// The member that the test calls.
     pub(crate) healthy_member: usize,
+    /// The header with the test's token. It is kept, because a cut-off member allows no login.
+    credentials: Mutex<Vec<(String, String)>>,
 }
 
 impl Store {
@@ -53,7 +56,12 @@ impl Store {
         cluster.start_all()?;
         cluster.await_ready()?;
         let leader = cluster.await_leader()?;
-        Ok(Store { cluster, program_member: (leader + 1) % size, healthy_member: leader })
+        Ok(Store {
+            cluster,
+            program_member: (leader + 1) % size,
+            healthy_member: leader,
+            credentials: Mutex::default(),
+        })
     }
 
     /// Adds the test's user, while that needs no permission.
@@ -139,13 +147,17 @@ impl Store {
     ) -> Result<Response> {
         let attempts = async {
             let address = self.cluster.member(member).client;
-            let mut client = Client::connect(&[address], Vec::new()).await?;
+            let credentials = self.credentials.lock().clone();
+            let mut client = Client::connect(&[address], credentials).await?;
             loop {
                 match client.call(method, request).await {
-                    Err(CallError::Refused(text)) if text.ends_with("(gRPC code 14)") => {}
+                    Err(error) if is_unavailable(&error) => {}
                     Err(CallError::Refused(text)) if synod_client::is_token_refusal(&text) => {
-                        log_in(&mut client).await?;
-                        continue;
+                        match self.log_in(&mut client).await {
+                            Ok(()) => continue,
+                            Err(error) if is_unavailable(&error) => {}
+                            Err(error) => return Err(error.into()),
+                        }
                     }
                     result => return Ok(result?),
                 }
@@ -156,11 +168,17 @@ impl Store {
         let result = tokio::time::timeout(WAIT_MAX, attempts).await.context("timed out").flatten();
         result.with_context(|| format!("the test's own {} request failed", method.name()))
     }
+
+    async fn log_in(&self, client: &mut Client) -> Result<(), CallError> {
+        let login = pb::AuthenticateRequest { name: OWN_USER.into(), password: OWN_USER.into() };
+        let response: pb::AuthenticateResponse = client.call(Method::Authenticate, &login).await?;
+        let credentials = vec![("token".to_owned(), response.token)];
+        client.set_metadata(credentials.clone());
+        *self.credentials.lock() = credentials;
+        Ok(())
+    }
 }
 
-async fn log_in(client: &mut Client) -> Result<()> {
-    let login = pb::AuthenticateRequest { name: OWN_USER.into(), password: OWN_USER.into() };
-    let response: pb::AuthenticateResponse = client.call(Method::Authenticate, &login).await?;
-    client.set_metadata(vec![("token".to_owned(), response.token)]);
-    Ok(())
+fn is_unavailable(error: &CallError) -> bool {
+    matches!(error, CallError::Refused(text) if text.ends_with("(gRPC code 14)"))
 }
