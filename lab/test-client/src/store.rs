@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use parking_lot::Mutex;
 use prost::Message;
 use synod_api::{Method, etcdserverpb as pb};
 use synod_client::{CallError, Client};
@@ -20,6 +21,9 @@ const OWN_KEY: &str = "~synod-test-client";
 /// the program has not seen, which takes at least two.
 const OWN_WRITES: usize = 3;
 
+/// The name and the password of the user as which the test calls, if `--setup` enables authentication.
+const OWN_USER: &str = "synod-test-client";
+
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 pub(crate) struct Store {
@@ -28,6 +32,8 @@ pub(crate) struct Store {
     pub(crate) program_member: usize,
     /// The member that the test calls.
     pub(crate) healthy_member: usize,
+    /// The header with the test's token. It is kept, because a cut-off member allows no login.
+    credentials: Mutex<Vec<(String, String)>>,
 }
 
 impl Store {
@@ -43,12 +49,40 @@ impl Store {
         }
         let cluster = builder.prepare()?;
         for (member, address) in cluster.members().iter().zip(advertised) {
-            member.add_flags([format!("--advertise-client-urls=http://{address}")]);
+            // The passwords protect nothing, and a slow hash would delay every login.
+            let cheap_hashes = "--bcrypt-cost=4".to_owned();
+            member.add_flags([format!("--advertise-client-urls=http://{address}"), cheap_hashes]);
         }
         cluster.start_all()?;
         cluster.await_ready()?;
         let leader = cluster.await_leader()?;
-        Ok(Store { cluster, program_member: (leader + 1) % size, healthy_member: leader })
+        Ok(Store {
+            cluster,
+            program_member: (leader + 1) % size,
+            healthy_member: leader,
+            credentials: Mutex::default(),
+        })
+    }
+
+    /// Adds the test's user, while that needs no permission.
+    pub(crate) async fn add_own_user(&self) -> Result<()> {
+        let (name, password) = (OWN_USER.into(), OWN_USER.into());
+        let user = pb::AuthUserAddRequest { name, password, ..Default::default() };
+        match self.call(self.healthy_member, Method::UserAdd, &user).await {
+            // An attempt that timed out may have been applied.
+            Err(error) if format!("{error:#}").contains("already exists") => {}
+            result => result?,
+        }
+        let grant = pb::AuthUserGrantRoleRequest { user: OWN_USER.into(), role: "root".into() };
+        self.call(self.healthy_member, Method::UserGrantRole, &grant).await
+    }
+
+    /// Makes the store forget all tokens, as if their TTL had passed. No client may be connected,
+    /// because authentication is disabled for a moment.
+    pub(crate) async fn expire_tokens(&self) -> Result<()> {
+        let member = self.healthy_member;
+        self.call::<()>(member, Method::AuthDisable, &pb::AuthDisableRequest {}).await?;
+        self.call(member, Method::AuthEnable, &pb::AuthEnableRequest {}).await
     }
 
     /// Cuts a member off from the others.
@@ -103,7 +137,8 @@ impl Store {
         Ok(status.leader != 0)
     }
 
-    /// Calls a member, and retries while it is unavailable, as during an election.
+    /// Calls a member, and retries while it is unavailable, as during an election. It logs in if the
+    /// member asks for that.
     async fn call<Response: Message + Default>(
         &self,
         member: usize,
@@ -112,12 +147,17 @@ impl Store {
     ) -> Result<Response> {
         let attempts = async {
             let address = self.cluster.member(member).client;
-            let mut client = Client::connect(&[address], Vec::new()).await?;
+            let credentials = self.credentials.lock().clone();
+            let mut client = Client::connect(&[address], credentials).await?;
             loop {
                 match client.call(method, request).await {
-                    Err(CallError::Refused(text)) if text.ends_with("(gRPC code 14)") => {}
+                    Err(error) if is_unavailable(&error) => {}
                     Err(CallError::Refused(text)) if synod_client::is_token_refusal(&text) => {
-                        bail!("authentication is enabled; the test needs a store without it");
+                        match self.log_in(&mut client).await {
+                            Ok(()) => continue,
+                            Err(error) if is_unavailable(&error) => {}
+                            Err(error) => return Err(error.into()),
+                        }
                     }
                     result => return Ok(result?),
                 }
@@ -128,4 +168,17 @@ impl Store {
         let result = tokio::time::timeout(WAIT_MAX, attempts).await.context("timed out").flatten();
         result.with_context(|| format!("the test's own {} request failed", method.name()))
     }
+
+    async fn log_in(&self, client: &mut Client) -> Result<(), CallError> {
+        let login = pb::AuthenticateRequest { name: OWN_USER.into(), password: OWN_USER.into() };
+        let response: pb::AuthenticateResponse = client.call(Method::Authenticate, &login).await?;
+        let credentials = vec![("token".to_owned(), response.token)];
+        client.set_metadata(credentials.clone());
+        *self.credentials.lock() = credentials;
+        Ok(())
+    }
+}
+
+fn is_unavailable(error: &CallError) -> bool {
+    matches!(error, CallError::Refused(text) if text.ends_with("(gRPC code 14)"))
 }
