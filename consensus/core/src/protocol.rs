@@ -111,6 +111,11 @@ pub trait Protocol: Sized {
     /// caller must have a saved snapshot that covers these entries.
     fn forget_log(&mut self, _through: Index) {}
 
+    /// Notes that every other member has the entries up to this position, so that they need not
+    /// stay in memory. The position may be wrong, and may move back: a peer that lacks a dropped
+    /// entry gets a snapshot.
+    fn set_replicated(&mut self, _through: Index) {}
+
     /// The newest configuration that is both decided and in use. [`Status::members`] may be ahead
     /// of it.
     fn members_in_force(&self) -> Members {

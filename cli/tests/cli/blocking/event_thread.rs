@@ -123,7 +123,7 @@ fn the_event_thread_makes_no_file_call() {
     }
     let control = Tracer::attach(&members[0], &format!("log-{}", members[0].name));
 
-    // The third member falls behind by more than the 16 MiB that Raft keeps, and needs a snapshot.
+    // The third member falls behind by more than the 32 MiB that Raft keeps, and needs a snapshot.
     put_values(&members[0], "k", 40, 10_000);
     let failures = |member: &Member| member.log().matches("no connection to a peer").count();
     let before = [failures(&members[0]), failures(&members[1])];
@@ -132,9 +132,9 @@ fn the_event_thread_makes_no_file_call() {
     for (member, before) in members.iter().zip(before) {
         until("the connections have failed", || failures(member) > before);
     }
-    let revision = put_values(&members[1], "large", 14, 1_000_000);
+    let revision = put_values(&members[1], "large", 22, 1_000_000);
     call(&members[0], "/v3/kv/compaction", &json!({ "revision": revision, "physical": true }));
-    put_values(&members[0], "large", 14, 1_000_000);
+    put_values(&members[0], "large", 22, 1_000_000);
     cluster.heal();
     until("a snapshot is sent", || has_logged(&members[2], "received a peer's snapshot"));
 

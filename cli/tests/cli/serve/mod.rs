@@ -156,9 +156,9 @@ fn a_member_that_was_away_gets_a_snapshot() {
     cluster.members[2].kill();
     let mut client = cluster.members[0].client();
     let value = "v".repeat(1_000_000);
-    // Raft keeps 16 MiB for lagging members; this is twice as much.
+    // Raft keeps 32 MiB for lagging members; this is half as much again.
     let mut revision = 0;
-    for i in 0..36 {
+    for i in 0..50 {
         // If the stopped member was the leader, a forwarded put has no outcome and is repeated.
         revision = eventually("two of three go on", || {
             client.put(&format!("large-{}", i % 4), &value).ok()
@@ -173,6 +173,33 @@ fn a_member_that_was_away_gets_a_snapshot() {
     cluster.revive(2);
     assert_eq!(cluster.members[2].client().read("before").expect("read"), Some(base64("x")));
     assert!(cluster.members[2].client().read("large-0").expect("read") == Some(base64(value)));
+}
+
+/// Followers also keep the entries that an absent member lacks, so it needs no snapshot even if the
+/// leader has changed.
+#[test]
+fn a_short_absence_needs_no_snapshot() {
+    let cluster = Cluster::start(3, &[]);
+    let value = "v".repeat(1_000_000);
+    let put = |member: usize, count| {
+        let mut client = cluster.members[member].client();
+        let revisions = (0..count).map(|_| eventually("a put", || client.put("k", &value).ok()));
+        revisions.max().expect("a put was made")
+    };
+    cluster.hash(put(0, 3));
+    let absent = (cluster.await_leader() + 1) % 3;
+    cluster.members[absent].kill();
+    let revision = put((absent + 1) % 3, 20);
+
+    let leader = cluster.await_leader();
+    let follower = 3 - leader - absent;
+    eventually("the follower has all", || cluster.members[follower].client().read("k").ok());
+    cluster.members[leader].kill();
+    cluster.revive(absent);
+    cluster.revive(leader);
+    cluster.hash(revision);
+    let log = cluster.members[absent].log();
+    assert!(!log.contains("received a peer's snapshot"), "{log}");
 }
 
 /// A folder in use, one of another protocol, and a missing log are refused by name.

@@ -49,6 +49,9 @@ pub trait AnyProtocol {
     /// Calls [`Protocol::forget_log`].
     fn forget_log(&mut self, through: Index);
 
+    /// Calls [`Protocol::set_replicated`].
+    fn set_replicated(&mut self, through: Index);
+
     /// Calls [`Protocol::members_in_force`].
     fn members_in_force(&self) -> Members;
 
@@ -226,6 +229,10 @@ impl<P: Protocol + 'static> AnyProtocol for Instance<P> {
 
     fn forget_log(&mut self, through: Index) {
         self.protocol.forget_log(through);
+    }
+
+    fn set_replicated(&mut self, through: Index) {
+        self.protocol.set_replicated(through);
     }
 
     fn members_in_force(&self) -> Members {

@@ -30,7 +30,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_core::{Coordinator, Hint, Level, NodeId, Time, mutant};
+use synod_core::{Coordinator, Hint, Index, Level, NodeId, Time, mutant};
 
 use self::election::EarlyElection;
 use self::peer::PeerHealth;
@@ -107,6 +107,22 @@ impl Liveness {
     /// A peer's last beat, unless it is too old to mean anything.
     pub(crate) fn beat_of(&self, view: &View, id: NodeId) -> Option<&Beat> {
         self.peers.get(&id)?.recent_beat(view)
+    }
+
+    /// The index up to which every other member has the log. A leader knows that exactly. A
+    /// follower, which may become the leader, uses each peer's last beat however old it is, because
+    /// an absent peer will continue from there.
+    pub(crate) fn replicated(&self, view: &View) -> Index {
+        let held_by = |id: NodeId| {
+            if view.leads() {
+                let follower = view.followers.iter().find(|follower| follower.id == id);
+                return follower.map_or(Index::ZERO, |follower| follower.matched);
+            }
+            let beat = self.peers.get(&id).and_then(PeerHealth::last_beat);
+            beat.map_or(Index::ZERO, |beat| Index(beat.last))
+        };
+        let peers = view.roster.latest().all().filter(|id| *id != view.me);
+        peers.map(held_by).fold(Index(view.last_index), Index::min)
     }
 
     /// The number of a peer's recent outages; zero for an unknown peer.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use synod_core::{Hint, NodeId};
+use synod_core::{Hint, Index, NodeId, Peer};
 
 use super::Liveness;
 use crate::effects::Effect;
@@ -128,4 +128,25 @@ fn a_member_that_alone_has_lost_the_leader_is_isolated() {
     b.hear(C, beat(None));
     b.check();
     assert!(!b.liveness.is_isolated(), "B and C can elect a leader");
+}
+
+/// A follower keeps the entries after the last beat of a peer that is away, and all entries for a
+/// peer that it has never heard. A leader goes by what its followers have on their disks.
+#[test]
+fn entries_are_replicated_up_to_the_slowest_peer() {
+    let mut b = Follower::new();
+    let replicated = |b: &Follower| b.node.ask(|view, _| b.liveness.replicated(view)).0;
+    b.node.last_index = 100;
+    b.hear(A, Beat { last: 90, ..beat(Some(A)) });
+    assert_eq!(replicated(&b), Index::ZERO);
+    b.hear(C, Beat { last: 70, ..beat(Some(A)) });
+    b.check_after(ELECTION * 10);
+    assert_eq!(replicated(&b), Index(70));
+
+    b.node.elect(B);
+    let follower = |id, matched| Peer { id, matched, silent: None, snapshotting: false };
+    b.node.followers = vec![follower(A, Index(80))];
+    assert_eq!(replicated(&b), Index::ZERO);
+    b.node.followers.push(follower(C, Index(60)));
+    assert_eq!(replicated(&b), Index(60));
 }

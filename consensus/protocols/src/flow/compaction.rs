@@ -3,7 +3,8 @@
 //! The replica layer owns the state machine and its snapshots. A delivered entry stays in memory
 //! for one of three reasons:
 //!
-//! - A lagging peer may need it. Such entries take up to `log_bytes_max`.
+//! - A lagging peer may need it. Such entries take up to `log_bytes_max`. Entries that every peer
+//!   is known to have take up to [`REPLICATED_BYTES_MAX`].
 //! - A peer will need it after a snapshot that is being written or sent for that peer. The limit is
 //!   then the snapshot's size or four times `log_bytes_max`, whichever is larger.
 //! - A snapshot is being written, and its checkpoint will need all entries after it (see
@@ -11,6 +12,7 @@
 
 use synod_core::{Index, Output, Protocol, SnapshotRef};
 
+use super::snapshots::REPLICATED_BYTES_MAX;
 use super::{SnapshotEnd, Snapshots};
 
 /// A replica that keeps its newest entries in memory, and older ones in snapshots.
@@ -86,7 +88,7 @@ pub(crate) trait Compacting: Protocol {
         // After a restart the state may be ahead of what the log knows to be decided.
         let delivered = self.delivered().min(self.decided());
         let budget = self.log_bytes_max();
-        if self.log_bytes() > budget {
+        if self.log_bytes() > budget.min(REPLICATED_BYTES_MAX) {
             let surplus = |bytes_max, limit| self.surplus(bytes_max, limit);
             let end = self.snapshots().droppable(budget, delivered, surplus);
             self.drop_through(end);
@@ -166,6 +168,10 @@ macro_rules! checkpoints_ahead {
 
         fn forget_log(&mut self, through: synod_core::Index) {
             self.snapshots.obsolete = through;
+        }
+
+        fn set_replicated(&mut self, through: synod_core::Index) {
+            self.snapshots.replicated = through;
         }
     };
 }

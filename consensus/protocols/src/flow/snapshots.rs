@@ -10,6 +10,10 @@ use synod_core::{Index, NodeId, Output, Protocol, Retention, Time};
 
 use super::leadership::Peer;
 
+/// Entries that all members have stay in memory while the log there is smaller than this. A member
+/// that loses the end of its log in a crash, or joins a young cluster, then needs no snapshot.
+pub(super) const REPLICATED_BYTES_MAX: usize = 1 << 20;
+
 /// The end of a snapshot, with what the log needs to begin after it.
 pub(crate) trait SnapshotEnd {
     /// The last position that the snapshot covers.
@@ -43,6 +47,8 @@ pub(crate) struct Snapshots<E> {
     pub(crate) retention: Option<Retention>,
     /// Entries up to here are not kept for peers, however small the log is.
     pub(crate) obsolete: Index,
+    /// Every peer seems to have the entries up to here.
+    pub(crate) replicated: Index,
 }
 
 impl<E: SnapshotEnd> Snapshots<E> {
@@ -54,6 +60,7 @@ impl<E: SnapshotEnd> Snapshots<E> {
             freezing: None,
             is_ahead: false,
             obsolete: Index::ZERO,
+            replicated: Index::ZERO,
             is_wanted: false,
             checkpoint_due: false,
             sends_incomplete: false,
@@ -172,8 +179,8 @@ impl<E: SnapshotEnd> Snapshots<E> {
     }
 
     /// The position up to which to drop entries from memory, so that the rest fits into `budget`
-    /// bytes if possible. `surplus(bytes, limit)` returns the last entry to drop, up to `limit`,
-    /// for the rest to fit into `bytes`.
+    /// bytes if possible, and into less if every peer has them. `surplus(bytes, limit)` returns the
+    /// last entry to drop, up to `limit`, for the rest to fit into `bytes`.
     pub(crate) fn droppable(
         &self,
         budget: usize,
@@ -200,7 +207,8 @@ impl<E: SnapshotEnd> Snapshots<E> {
             let must_drop = surplus(self.retained_max(budget), limit);
             limit = limit.min(at.max(must_drop));
         }
-        surplus(budget, limit)
+        let unneeded = surplus(REPLICATED_BYTES_MAX, limit.min(self.replicated));
+        surplus(budget, limit).max(unneeded)
     }
 
     /// Releases the entries above the newest snapshot for the next flush. The checkpoint is taken
@@ -216,5 +224,47 @@ impl<E: SnapshotEnd> Snapshots<E> {
             "a checkpoint belongs to a snapshot that was saved just now: what follows {:?} was dropped up to {base:?}",
             self.newest
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BUDGET: usize = 16 << 20;
+    const LAST: u64 = 100;
+
+    impl SnapshotEnd for Index {
+        fn at(&self) -> Index {
+            *self
+        }
+    }
+
+    /// The last entry to drop from a delivered log whose entries take 1 MiB each.
+    fn droppable(snapshots: &Snapshots<Index>) -> u64 {
+        let surplus = |bytes: usize, limit: Index| limit.min(Index(LAST - (bytes >> 20) as u64));
+        snapshots.droppable(BUDGET, Index(LAST), surplus).0
+    }
+
+    /// Only the entries that a peer lacks use the budget.
+    #[test]
+    fn replicated_entries_are_dropped() {
+        let mut snapshots = Snapshots::new(Index::ZERO);
+        for (replicated, expected) in [(0, 84), (50, 84), (90, 90), (LAST, 99)] {
+            snapshots.replicated = Index(replicated);
+            assert_eq!(droppable(&snapshots), expected, "replicated up to {replicated}");
+        }
+    }
+
+    /// Replicated entries stay while a checkpoint or the receiver of a snapshot needs them.
+    #[test]
+    fn snapshots_keep_replicated_entries() {
+        let mut snapshots = Snapshots { replicated: Index(LAST), ..Snapshots::new(Index::ZERO) };
+        snapshots.freeze(Some(Index(90)));
+        assert_eq!(droppable(&snapshots), 90);
+        snapshots.checkpoint_begun();
+        assert_eq!(droppable(&snapshots), 99);
+        snapshots.retention = Some(Retention { after: Index(70), bytes: 0 });
+        assert_eq!(droppable(&snapshots), 70);
     }
 }

@@ -230,6 +230,12 @@ impl<M: Machine> Replica<M> {
         self.unsynced.is_overflowing = room == synod_core::space::Room::Overflowing;
     }
 
+    /// Notes that every other member has the entries up to `through`, so that the protocol can drop
+    /// those that are applied from memory.
+    pub fn set_replicated(&mut self, through: Index) {
+        self.protocol.set_replicated(through.min(self.applied()));
+    }
+
     /// Tells the protocol which entries the receivers of snapshots still need.
     pub(super) fn retain_for_peers(&mut self, now: Time) {
         let Snapshots { transfers, lagging_peers, .. } = &mut self.snapshots;

@@ -134,7 +134,7 @@ fn a_blocked_read_stops_no_member() {
     let campaign = json!({ "name": "vote", "lease": 1, "value": long });
     one.call("election/campaign", &campaign);
     // More than the log keeps in memory, so that the third member will need a snapshot.
-    for _ in 0..16 {
+    for _ in 0..32 {
         one.call("kv/put", &json!({ "key": "fill", "value": "fill".repeat(400_000) }));
     }
     for served in &both {

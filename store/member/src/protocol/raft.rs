@@ -7,6 +7,10 @@ use synod_protocols::raft::{Options, Raft};
 use super::{Chosen, LEADER_PRIORITY, LEASE_READS, OptionSources, Served};
 use crate::flag::Flag;
 
+/// The entries that a Raft member of the store keeps in memory for a peer that lags or is down: over
+/// ten seconds of the writes of 5,000 Kubernetes nodes. A peer that lacks more gets a snapshot.
+const LAGGING_LOG_BYTES_MAX: usize = 32 << 20;
+
 impl Served for Raft {
     const FLAGS: &'static [Flag] = &[
         Flag::honoured(
@@ -25,6 +29,7 @@ impl Served for Raft {
 
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {
         let mut options = Options::timed(from.heartbeat, from.election_timeout);
+        options.log_bytes_max = LAGGING_LOG_BYTES_MAX;
         options.pre_vote = from.flags.switch("pre-vote")?;
         options.eager_start = from.flags.switch("initial-election-tick-advance")?;
         options.lease_reads = from.flags.switch(LEASE_READS.name)?;
