@@ -1,9 +1,9 @@
 //! The commands that a member applied last, in bounded memory.
 //!
 //! Followers keep a journal too, so that a new leader can upload what its predecessor did not.
-//! Recording never waits for the bucket: a full journal drops its oldest commands. Its bytes are
-//! also the body of an object of changes: the commands of each batch (one log index), then the
-//! position after that batch.
+//! Commands are freed once a checkpoint has announced their upload. Recording never waits for the
+//! bucket: a full journal drops its oldest commands. Its bytes are also the body of an object of
+//! changes: the commands of each batch (one log index), then the position after that batch.
 //!
 //! ```text
 //! command:       tag COMMAND or WRITE · origin u64 · payload with its length
@@ -26,6 +26,7 @@ use synod_kv::Store;
 use synod_kv::op::Reply;
 
 use crate::host::Host;
+use crate::ledger::BackupLedger;
 use crate::mutants::Mutant;
 use crate::{Position, Timestamp};
 
@@ -35,6 +36,11 @@ pub const JOURNAL_BYTES_MAX: usize = 128 << 20;
 /// On a follower, only chunks younger than this may use more than a quarter of the journal's limit.
 /// That is long enough for an election, after which the follower may have to upload them.
 const FAILOVER: Duration = Duration::from_secs(5);
+/// Chunks whose upload was announced may use the journal's limit divided by this. With them a leader
+/// can replace the last objects without a gap, if the bucket has lost those.
+const ANNOUNCED_SHARE: usize = 128;
+/// That share is at least this large, so that one checkpoint alone never causes the next.
+const ANNOUNCED_BYTES_MIN: usize = 512;
 /// Whole batches become a chunk when they reach this size, or when the journal is cut.
 const CHUNK_BYTES: usize = 64 << 10;
 
@@ -83,6 +89,8 @@ struct RecentBatches {
     whole_bytes: usize,
     /// How far this member has uploaded, while it is the leader.
     uploaded: Option<Index>,
+    /// How far any leader has uploaded, according to the last checkpoint.
+    announced: Index,
 }
 
 /// The batches between two positions: the unit in which the journal frees memory.
@@ -115,9 +123,14 @@ impl Journal {
         }
         let revision = store.revision();
         let reply = store.apply(at, command, audience);
-        recent.open.put_u8(if store.revision() == revision { COMMAND } else { WRITE });
+        let is_write = store.revision() != revision;
+        recent.open.put_u8(if is_write { WRITE } else { COMMAND });
         recent.open.put_u64_le(command.id.origin.0);
         put_bytes(&mut recent.open, &command.payload);
+        // A checkpoint makes no revision.
+        if !is_write && let Some(checkpoint) = BackupLedger::of(store).checkpoint() {
+            recent.set_announced(checkpoint.uploaded);
+        }
         reply
     }
 
@@ -146,6 +159,22 @@ impl Journal {
         let waiting =
             recent.chunks.iter().rev().take_while(|chunk| Some(chunk.to.index) > recent.uploaded);
         waiting.map(|chunk| chunk.bytes.len()).sum::<usize>() > recent.bytes_max / 8
+    }
+
+    /// Whether a checkpoint should announce [`Journal::uploaded`], because that frees much memory.
+    pub(crate) fn needs_announcement(&self) -> bool {
+        let recent = self.0.lock();
+        let is_freed = |chunk: &&Chunk| {
+            chunk.to.index > recent.announced && Some(chunk.to.index) <= recent.uploaded
+        };
+        let bytes: usize =
+            recent.chunks.iter().filter(is_freed).map(|chunk| chunk.bytes.len()).sum();
+        bytes > recent.announced_bytes_max()
+    }
+
+    /// The index up to which the bucket has the changes; zero unless this member is the leader.
+    pub(crate) fn uploaded(&self) -> Index {
+        self.0.lock().uploaded.unwrap_or(Index::ZERO)
     }
 
     /// Whether the store has been in this state; `None` if the journal does not cover its index.
@@ -224,7 +253,21 @@ impl RecentBatches {
             end,
             whole_bytes: 0,
             uploaded: None,
+            announced: Index::ZERO,
         }
+    }
+
+    /// Frees the chunks up to `announced`, and the room that a large batch has left in `open`.
+    fn set_announced(&mut self, announced: Index) {
+        if announced != self.announced {
+            self.announced = announced;
+            self.make_room(0);
+            self.open = BytesMut::from(&self.open[..]);
+        }
+    }
+
+    fn announced_bytes_max(&self) -> usize {
+        (self.bytes_max / ANNOUNCED_SHARE).max(ANNOUNCED_BYTES_MIN)
     }
 
     /// The chunks that end after `from`, up to `until`. An object ends early with the chunk that
@@ -281,15 +324,22 @@ impl RecentBatches {
     }
 
     /// Drops the oldest chunks until `length` more bytes fit. Only chunks that may still need an
-    /// upload can use the whole limit; the others are kept within a quarter of it.
+    /// upload can use the whole limit; the others are kept within a quarter of it, and within far
+    /// less once their upload is announced.
     fn make_room(&mut self, length: usize) {
         while let Some(oldest) = self.chunks.front() {
             let is_spare = match self.uploaded {
                 Some(uploaded) => oldest.to.index <= uploaded,
-                // A follower does not know what is uploaded, and uses the chunk's age instead.
+                // Without an announcement, a follower uses the chunk's age instead.
                 None => oldest.to.time < self.end.at.time.minus(FAILOVER),
             };
-            let limit = if is_spare { self.bytes_max / 4 } else { self.bytes_max };
+            let limit = if oldest.to.index <= self.announced {
+                self.announced_bytes_max()
+            } else if is_spare {
+                self.bytes_max / 4
+            } else {
+                self.bytes_max
+            };
             if self.chunk_bytes + length <= limit {
                 break;
             }
@@ -347,6 +397,49 @@ impl Batch {
                     });
                 }
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_kv::op::{Op, Put};
+
+    use super::*;
+    use crate::System;
+    use crate::ledger::Checkpoint;
+
+    fn apply(journal: &Journal, store: &mut Store, op: &Op) {
+        let id = CommandId { origin: NodeId(1), number: 0 };
+        let at = store.applied().next();
+        drop(journal.apply(store, at, &Command { id, payload: op.to_bytes() }, Audience::None));
+        journal.end_batch(store);
+    }
+
+    /// Leader and follower free what a checkpoint has announced as uploaded, and nothing else.
+    #[test]
+    fn an_announcement_frees_uploaded_changes() {
+        for uploaded in [Some(Index(40)), None] {
+            let mut store = Store::new();
+            let journal = Journal::new(&store, JOURNAL_BYTES_MAX, Arc::new(System));
+            let value = vec![7; 100_000].into();
+            let put = Op::Put(Put { key: "k".into(), value, ..Put::default() });
+            for _ in 0..60 {
+                apply(&journal, &mut store, &put);
+            }
+            journal.set_uploaded(uploaded);
+            assert_eq!(journal.needs_announcement(), uploaded.is_some());
+            assert_eq!(journal.start().index, Index::ZERO);
+
+            let mut start_after_announcing = |uploaded| {
+                let checkpoint = Checkpoint { uploaded, ..Checkpoint::default() };
+                apply(&journal, &mut store, &BackupLedger::set_checkpoint_op(checkpoint));
+                journal.start().index
+            };
+            assert_eq!(start_after_announcing(Index(40)), Index(40));
+            assert!(!journal.needs_announcement());
+            // Ten values fit into the 1 MiB that stays.
+            assert_eq!(start_after_announcing(Index(60)), Index(50));
         }
     }
 }

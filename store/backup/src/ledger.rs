@@ -17,7 +17,7 @@
 //! |---|---|
 //! | `0xffff_0000_0000_0000` plus a log index | `backup=ID` |
 //! | `0xffff_ffff_ffff_fffe` | `backup-encrypted=URL` |
-//! | `0xffff_ffff_ffff_ffff` | `backup-checkpoint=TIME,INDEX,LAG,AGE,HOLE` |
+//! | `0xffff_ffff_ffff_ffff` | `backup-checkpoint=TIME,INDEX,LAG,AGE,HOLE[,UPLOADED]` |
 //!
 //! Numbers in names are decimal, and times are in milliseconds. **These keys and names are stored
 //! data**: they are in logs, snapshots and backups, and must never change. Only [`BackupLedger`]
@@ -53,6 +53,9 @@ pub(crate) struct Checkpoint {
     /// A base before this index cannot restore the newest state, because an audit has found an
     /// object on the way lost. The next leader may not see that damage in a listing.
     pub(crate) hole: Index,
+    /// The bucket has the changes up to here, so the members' journals need not keep them. It is
+    /// zero from older releases, which neither write nor read it.
+    pub(crate) uploaded: Index,
 }
 
 /// The backup's entries in one state of the store. To change an entry, commit the operation that
@@ -108,7 +111,11 @@ impl<'a> BackupLedger<'a> {
         let lag = checkpoint.lag.as_millis();
         let age = checkpoint.age.as_millis();
         let Index(hole) = checkpoint.hole;
-        set(CHECKPOINT_KEY, format!("{CHECKPOINT_PREFIX}{time},{index},{lag},{age},{hole}"))
+        let mut name = format!("{CHECKPOINT_PREFIX}{time},{index},{lag},{age},{hole}");
+        if checkpoint.uploaded > Index::ZERO {
+            name += &format!(",{}", checkpoint.uploaded.0);
+        }
+        set(CHECKPOINT_KEY, name)
     }
 
     /// The checkpoint that a recorded command sets, if any.
@@ -131,6 +138,7 @@ impl<'a> BackupLedger<'a> {
             lag: Duration::from_millis(next()?),
             age: Duration::from_millis(next()?),
             hole: Index(next()?),
+            uploaded: Index(next().unwrap_or(0)),
         })
     }
 
@@ -169,6 +177,7 @@ mod tests {
             lag: Duration::from_millis(3),
             age: Duration::from_millis(4),
             hole: Index(5),
+            uploaded: Index::ZERO,
         };
 
         let mut store = Store::new();
@@ -184,5 +193,10 @@ mod tests {
         assert!(ledger.is_encrypted("s3://bucket/a"));
         let stored = ledger.checkpoint().expect("a checkpoint");
         assert_eq!(BackupLedger::set_checkpoint_op(stored), checkpoint_entry);
+
+        let longer = "backup-checkpoint=1,2,3,4,5,6";
+        let parsed = BackupLedger::parse_checkpoint(longer).expect("a checkpoint");
+        assert_eq!(parsed.uploaded, Index(6));
+        assert_eq!(BackupLedger::set_checkpoint_op(parsed), set(u64::MAX, longer.to_owned()));
     }
 }

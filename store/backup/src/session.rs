@@ -59,8 +59,6 @@ pub(crate) struct Session<'a, S> {
     /// Whether the last uploaded changes have writes, and no marker follows them yet; see
     /// `upload_marker`.
     needs_marker: Cell<bool>,
-    /// The buffer for the body of changes, which is kept for its allocation.
-    body: Cell<Vec<u8>>,
 }
 
 /// The store, frozen between two batches.
@@ -98,7 +96,6 @@ impl<'a, S: Source> Session<'a, S> {
             is_base_in_progress: Cell::new(false),
             uploaded_at: Cell::new(None),
             needs_marker: Cell::new(false),
-            body: Cell::default(),
         };
         session.check_ledger()?;
         let mut catalog = Catalog::read_scope(&session.bucket, Scope::newest(0), QUIET).await?;
@@ -271,7 +268,7 @@ impl<'a, S: Source> Session<'a, S> {
     /// `broken` if the journal does not have them.
     async fn upload_changes(&self, until: Cut) -> Result<(), Error> {
         let journal = &self.backup.journal;
-        let mut body = self.body.take();
+        let mut body = Vec::new();
         while self.broken.get().is_none() {
             let Chain { run, tip: from, links, .. } = *self.chain.borrow();
             journal.set_uploaded(Some(from.index));
@@ -289,7 +286,6 @@ impl<'a, S: Source> Session<'a, S> {
             self.chain.borrow_mut().push(changes, bytes, body.len() as u64);
             self.needs_marker.set(to.revision != from.revision);
         }
-        self.body.set(body);
         Ok(())
     }
 

@@ -3,7 +3,8 @@
 //! Log entries have no time, and only a running leader sees them commit. While the backup is
 //! behind, the leader therefore commits a checkpoint every second. A later leader takes the lag
 //! from these checkpoints, and a restore the commit times. Otherwise checkpoints are rare. They are
-//! uploaded like any change, which shows that an idle cluster's backup is alive.
+//! uploaded like any change, which shows that an idle cluster's backup is alive. Under heavy writes
+//! they also announce what is uploaded, so that the members can free their journals.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -101,11 +102,13 @@ impl<'a, S: Source> Tracker<'a, S> {
         let is_overdue = last.is_none_or(|last| age >= last.age + period);
         let is_first_tick = age - self.inherited_age < TICK;
 
-        if is_first_tick || is_overdue || was_behind != is_behind || needs_commit_times {
+        let is_due = is_first_tick || is_overdue || was_behind != is_behind || needs_commit_times;
+        if is_due || journal.needs_announcement() {
             // A stored lag of zero means that the backup keeps up.
             let lag =
                 if is_behind { health.lag().max(Duration::from_millis(1)) } else { Duration::ZERO };
-            let checkpoint = Checkpoint { time, index, lag, age, hole: self.hole.get() };
+            let uploaded = journal.uploaded();
+            let checkpoint = Checkpoint { time, index, lag, age, hole: self.hole.get(), uploaded };
             self.source.commit(BackupLedger::set_checkpoint_op(checkpoint)).await?;
         }
         Ok(())
