@@ -4,6 +4,7 @@
 //! uploaded last. So a leader that crashes during the upload leaves only parts, which no restore
 //! mistakes for a base, and which the retention deletes.
 
+use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
@@ -17,10 +18,11 @@ use synod_kv::Store;
 use synod_kv::snapshot::FrozenStore;
 use synod_kv::values::Files;
 use tokio::sync::{mpsc, oneshot};
+use zstd::stream::write::Encoder;
 
 use crate::bucket::size_in;
 use crate::client::RETRY_MAX;
-use crate::envelope::{Compression, Metadata};
+use crate::envelope::{self, Compression, Metadata};
 use crate::health::Activity;
 use crate::host::Entry;
 use crate::names::{Kind, Object, PART_BYTES};
@@ -28,6 +30,9 @@ use crate::{Backup, Bucket, Error, Position, Progress};
 
 /// Parts of a backup's base that are in flight.
 const PARTS_MAX: usize = 3;
+/// After each so many bytes of a base, one more part may be in flight while the next is compressed.
+/// So a small store needs memory for one part only, and a large store is uploaded quickly.
+const BYTES_PER_PART_IN_FLIGHT: u64 = 64 << 20;
 /// The pause before a failed upload is repeated.
 const RETRY: Duration = Duration::from_secs(2);
 
@@ -110,15 +115,19 @@ async fn upload_parts(
 ) -> Result<(u64, Vec<BaseFile>), Error> {
     let (sender, mut parts) = mpsc::channel(backup.host.queue_capacity());
     let (done, written) = oneshot::channel();
-    let mut writer =
-        PartWriter { bucket: bucket.clone(), base, buffer: Vec::new(), bytes: 0, sender };
+    let mut writer = PartWriter::new(bucket.clone(), base, sender);
     backup.health.lock().base_bytes = Some(0);
     backup.host.spawn(Box::new(move || {
         let outcome = state.write_to(&mut writer).and_then(|()| writer.send());
         let _ = done.send(outcome.map(|()| writer.bytes));
     }))?;
-    let uploads = stream::poll_fn(|context| parts.poll_recv(context))
-        .map(|(name, part)| put(backup, bucket, name, part));
+    let uploads = stream::poll_fn(|context| parts.poll_recv(context)).map(
+        async |Part { name, sealed, uploading }| {
+            let outcome = put(backup, bucket, name, sealed).await;
+            drop(uploading);
+            outcome
+        },
+    );
     let files = uploads.buffer_unordered(PARTS_MAX).try_collect().await?;
     let size = written.await.map_err(|_| Error::Panicked)?;
     let size =
@@ -149,36 +158,85 @@ async fn put(
     }
 }
 
-/// Cuts a snapshot into parts, and queues each under its name. It blocks while the queue is full,
-/// so a slow bucket does not make the state pile up in memory.
+/// A compressed and encrypted part on its way to the bucket.
+struct Part {
+    name: String,
+    sealed: Bytes,
+    /// Nothing is sent: it is dropped when the upload has ended.
+    uploading: oneshot::Sender<()>,
+}
+
+/// Cuts a snapshot into parts, which it compresses as their bytes come. It waits for earlier
+/// uploads, so a slow bucket does not make the state pile up in memory.
 struct PartWriter {
     bucket: Bucket,
     base: Object,
-    buffer: Vec<u8>,
+    /// The part in progress; `None` before its first byte.
+    encoder: Option<Encoder<'static, Vec<u8>>>,
+    /// The size of that part before compression.
+    part_bytes: usize,
     /// The size before compression of all parts that were queued so far.
     bytes: u64,
-    sender: mpsc::Sender<(String, Bytes)>,
+    sender: mpsc::Sender<Part>,
+    /// The ends of the uploads that may still be in flight, oldest first.
+    uploads: VecDeque<oneshot::Receiver<()>>,
 }
 
 impl PartWriter {
-    /// Compresses, encrypts and queues the buffer as the next part.
+    fn new(bucket: Bucket, base: Object, sender: mpsc::Sender<Part>) -> PartWriter {
+        let uploads = VecDeque::new();
+        PartWriter { bucket, base, encoder: None, part_bytes: 0, bytes: 0, sender, uploads }
+    }
+
+    /// Waits until few enough parts are in flight, and begins the next.
+    fn begin_part(&mut self) -> io::Result<Encoder<'static, Vec<u8>>> {
+        let for_size = PARTS_MAX.min((self.bytes / BYTES_PER_PART_IN_FLIGHT) as usize);
+        // A host without threads cannot wait, and has a queue with room for all parts.
+        let allowed = for_size.max(self.sender.max_capacity() - 1);
+        while self.uploads.len() > allowed {
+            let oldest = self.uploads.pop_front().expect("an upload is in flight");
+            let _ended = oldest.blocking_recv();
+        }
+        Encoder::new(envelope::buffer_for(PART_BYTES), Compression::Usual as i32)
+    }
+
+    /// Encrypts and queues the part in progress.
     fn send(&mut self) -> io::Result<()> {
+        let compressed = self.encoder.take().expect("a part is never empty").finish()?;
         let name = self.base.part(self.bytes / PART_BYTES as u64);
-        let sealed =
-            self.bucket.seal(&name, &Metadata::default(), &self.buffer, Compression::Usual);
-        self.bytes += self.buffer.len() as u64;
-        self.buffer.clear();
-        self.sender.blocking_send((name, sealed)).map_err(|_| io::ErrorKind::BrokenPipe.into())
+        let length = std::mem::take(&mut self.part_bytes) as u64;
+        let sealed = envelope::seal_compressed(
+            &self.bucket.full_name(&name),
+            &Metadata::default(),
+            compressed,
+            length,
+            self.bucket.key.as_ref(),
+        );
+        self.bytes += length;
+        let (uploading, ended) = oneshot::channel();
+        self.uploads.push_back(ended);
+        let queued = self.sender.blocking_send(Part { name, sealed, uploading });
+        queued.map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 }
 
 impl Write for PartWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if bytes.is_empty() {
+            return Ok(0);
+        }
         // A full part is sent only when more follows, so that the last part is never empty.
-        if self.buffer.len() == PART_BYTES {
+        if self.part_bytes == PART_BYTES {
             self.send()?;
         }
-        self.buffer.write(&bytes[..bytes.len().min(PART_BYTES - self.buffer.len())])
+        let encoder = match self.encoder.take() {
+            Some(encoder) => encoder,
+            None => self.begin_part()?,
+        };
+        let length = bytes.len().min(PART_BYTES - self.part_bytes);
+        self.encoder.insert(encoder).write_all(&bytes[..length])?;
+        self.part_bytes += length;
+        Ok(length)
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -94,16 +94,30 @@ pub(crate) fn seal(
     key: Option<&Key>,
     level: Compression,
 ) -> Bytes {
+    let mut compressed = buffer_for(body.len());
+    zstd::zstd_safe::compress(&mut compressed, body, level as i32).expect("the buffer has room");
+    seal_compressed(name, metadata, compressed, body.len() as u64, key)
+}
+
+/// An empty buffer in which a body of this length can be compressed and sealed.
+pub(crate) fn buffer_for(body_bytes: usize) -> Vec<u8> {
+    // With room for a usual header, and for tag, nonce and checksum.
+    Vec::with_capacity(zstd::zstd_safe::compress_bound(body_bytes) + 1024)
+}
+
+/// As [`seal`], for a body that is compressed already, and had `length` bytes before.
+pub(crate) fn seal_compressed(
+    name: &str,
+    metadata: &Metadata,
+    mut out: Vec<u8>,
+    length: u64,
+    key: Option<&Key>,
+) -> Bytes {
     let id = key.map(|key| key.id);
-    let length = body.len() as u64;
-    let mut out =
+    let header =
         [MAGIC, &[FORMAT], &id.to_bytes(), &metadata.to_bytes(), &length.to_bytes()].concat();
-    let start = out.len();
-    // With room for tag, nonce and checksum.
-    out.reserve(zstd::zstd_safe::compress_bound(body.len()) + 32);
-    let mut end = std::io::Cursor::new(&mut out);
-    end.set_position(start as u64);
-    zstd::zstd_safe::compress(&mut end, body, level as i32).expect("the buffer has room");
+    let start = header.len();
+    out.splice(..0, header);
     if let Some(key) = key {
         let covered = Aad::from([name.as_bytes(), &out[..start]].concat());
         let sealed = key.cipher.seal_in_place_separate_tag(covered, &mut out[start..]);
