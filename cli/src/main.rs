@@ -3,6 +3,7 @@
 //! Without a subcommand it runs the demo. Started under the name `etcd` (a link to it), it takes
 //! etcd's command line as it is; under the names `etcdctl` and `etcdutl` it is those tools.
 
+mod allocator;
 #[cfg(feature = "lab")]
 mod bench;
 #[cfg(feature = "lab")]
@@ -21,10 +22,8 @@ use synod_ctl::target::Target;
 use synod_ctl::words::{self, Dialect};
 use synod_server::{contract, demo, descriptors, keygen, proxy, recover, scale, serve, witness};
 
-/// glibc's allocator takes a fifth of a busy event loop, in its search among free blocks of many
-/// sizes.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::Allocator = allocator::Allocator::new();
 
 /// The release, and the commit if the build knew it (`build.rs`).
 const VERSION: &str = env!("SYNOD_VERSION");
@@ -199,6 +198,11 @@ fn main() -> ExitCode {
     // In the container image, a command for etcd's image follows the entry point.
     if etcd_program(words.first()).is_none() && etcd_program(words.get(1)).is_some() {
         words.remove(0);
+    }
+    // Parsing the command line would settle the allocator's choice, so this comes first.
+    let is_serve = words.get(1).is_some_and(|word| word == "serve");
+    if is_serve || etcd_program(words.first()) == Some("etcd") {
+        ALLOCATOR.prepare_for_member();
     }
     match etcd_program(words.first()) {
         Some("etcd") => {

@@ -44,6 +44,9 @@ use crate::snapshot_file::SnapshotFile;
 
 /// A buffer that one huge batch made larger than this is freed.
 const BUFFER_KEPT_BYTES_MAX: usize = 8 << 20;
+/// A smaller buffer is freed after every so many batches, so that a burst does not set its size
+/// permanently.
+const BUFFER_KEPT_BATCHES: u64 = 256;
 
 /// A new segment preallocates at most the free space divided by this: snapshots and reclaiming need
 /// the rest.
@@ -593,7 +596,8 @@ impl Log {
     /// Empties the buffer, once a batch or a checkpoint holds its records.
     fn clear_pending(&mut self) {
         self.records = 0;
-        if self.buffer.capacity() > BUFFER_KEPT_BYTES_MAX {
+        let is_old = self.statistics.batches.is_multiple_of(BUFFER_KEPT_BATCHES);
+        if is_old || self.buffer.capacity() > BUFFER_KEPT_BYTES_MAX {
             self.buffer = BytesMut::new();
         }
         self.buffer.clear();

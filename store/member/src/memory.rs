@@ -30,16 +30,20 @@ fn limit_in(root: &Path, groups: &str) -> Option<u64> {
     groups.lines().filter_map(of_line).min()
 }
 
-/// Returns free pages to the system. The allocator does that by itself only during allocations, so
-/// an idle member would keep them.
+/// Returns mimalloc's free pages to the system. It does that by itself only after seconds, and only
+/// during allocations, so an idle member would keep them.
 pub(crate) fn give_back() {
     mimalloc::collect(true);
 }
 
-/// As [`give_back`], but only for pages that have been free for a while. A busy member would take
-/// the others again at once, with a page fault for each.
-pub(crate) fn give_back_unused() {
-    mimalloc::collect(false);
+/// Returns the free pages of glibc's heap, which holds values and buffers. The heap is locked
+/// meanwhile, so a thread of low priority must not call this.
+pub(crate) fn trim_heap() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    // SAFETY: the call takes no pointer, and locks the heap.
+    unsafe {
+        libc::malloc_trim(0);
+    }
 }
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ impl Default for Options {
             segment_bytes: 32 << 20,
             unsealed_bytes_max: 32 << 20,
             cache_bytes: 32 << 20,
-            cache_bytes_min: 4 << 20,
+            cache_bytes_min: 2 << 20,
             are_linked: true,
         }
     }

@@ -71,7 +71,7 @@ const HONOURED: &[Flag] = honoured! {
     "max-snapshots" = "5",
     /// Size of the store that raises the NOSPACE alarm (0: 2 GiB, below 0: never)
     "quota-backend-bytes" = "0",
-    /// Synod: memory for caching recently used long values [default: 4 to 32 MiB as needed, at most
+    /// Synod: memory for caching recently used long values [default: 2 to 32 MiB as needed, at most
     /// 1/16 of the container's limit]
     "value-cache-bytes" = "",
     /// Synod: how fast the scrub reads this member's files to find damage; 0 turns it off [default:

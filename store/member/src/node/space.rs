@@ -18,6 +18,9 @@ use crate::memory;
 
 /// How often the member looks for space to give back.
 const EVERY: Duration = Duration::from_millis(500);
+/// How often it trims the system's heap. A busy member takes the same pages again at once, with a
+/// page fault for each.
+const TRIM_EVERY: Duration = Duration::from_secs(5);
 
 /// How long a stopping member waits for the thread that writes long values; then it stops without
 /// that thread, whose values are still in the log.
@@ -63,8 +66,13 @@ pub(crate) async fn give_back(node: Handle, files: Arc<Files>, decoding: Decodin
         return;
     }
     let mut space = files.space();
+    let mut trimmed_at = Instant::now();
     loop {
         tokio::time::sleep(EVERY).await;
+        if trimmed_at.elapsed() >= TRIM_EVERY {
+            memory::trim_heap();
+            trimmed_at = Instant::now();
+        }
         let reclaim = node.store().write().take_reclaim();
         let reclaimed = match reclaim {
             Some(reclaim) => run_upkeep(|| Reclaim::run(reclaim)).await.ok(),
@@ -82,12 +90,9 @@ pub(crate) async fn give_back(node: Handle, files: Arc<Files>, decoding: Decodin
         // Freeing memory and deleting files can take long, so both happen on another thread.
         let sweeping = run_long(move || {
             decoding.forget_before(applied);
-            if let Some(reclaimed) = reclaimed {
-                drop(reclaimed);
-                memory::give_back();
-            }
+            drop(reclaimed);
             swept.shrink_cache();
-            memory::give_back_unused();
+            memory::give_back();
             swept.refresh_space();
             if may_sweep { swept.sweep() } else { Ok(0) }
         });
