@@ -33,7 +33,7 @@ storage:
   className: ""  # The cluster's default; "-" for a volume without a class.
 
 resources:
-  requests: {cpu: 250m, memory: 256Mi}
+  requests: {cpu: 250m, memory: 128Mi}
 
 # Secrets with tls.crt, tls.key and ca.crt (as cert-manager writes them). Without one, the port speaks plain text.
 tls:
