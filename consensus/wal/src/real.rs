@@ -78,9 +78,12 @@ impl RealDisk {
             .map_err(failed("inspecting the data directory"))?
             .permissions()
             .mode()
-            & 0o777;
+            & 0o7777;
+        // The setgid bit shows that the directory was given to its group on purpose, as Kubernetes
+        // does for a pod's `fsGroup`.
+        let unwanted = if mode & 0o2000 == 0 { 0o077 } else { 0o007 };
         let mut warnings = Vec::new();
-        if mode & 0o077 != 0 {
+        if mode & unwanted != 0 {
             warnings.push(format!(
                 "{shown} has mode {mode:04o}: other users can access it; 0700 is recommended"
             ));

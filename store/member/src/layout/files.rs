@@ -15,8 +15,10 @@ pub(crate) fn create_data_dir(data_dir: &Path) -> Result<(), DataDirError> {
             data_dir.display()
         ))),
         Ok(found) => {
-            let mode = found.permissions().mode() & 0o777;
-            if mode & 0o022 != 0 {
+            let mode = found.permissions().mode() & 0o7777;
+            // As in `RealDisk::open`, the group of a directory with the setgid bit is trusted.
+            let unwanted = if mode & 0o2000 == 0 { 0o022 } else { 0o002 };
+            if mode & unwanted != 0 {
                 tracing::warn!(
                     folder = %data_dir.display(),
                     mode = format!("{mode:o}"),
