@@ -242,33 +242,55 @@ impl Client {
         })
     }
 
-    /// Downloads an object. A retry continues after the bytes that have arrived.
+    /// Downloads an object of the backup into memory.
     pub(crate) async fn get(&self, name: &str) -> Result<Bytes, Error> {
         let mut received = Vec::new();
+        let append = |offset: u64, chunk: &[u8]| {
+            received.truncate(offset as usize);
+            received.extend_from_slice(chunk);
+            if received.len() as u64 > OBJECT_BYTES_MAX {
+                let why = format!("it has more than {OBJECT_BYTES_MAX} bytes");
+                return Err(Error::damaged(name, why));
+            }
+            Ok(())
+        };
+        self.download(name, append).await?;
+        Ok(received.into())
+    }
+
+    /// Downloads an object, and passes each chunk to `write` with its offset. A retry continues
+    /// after the bytes that have arrived.
+    ///
+    /// # Errors
+    /// If the object cannot be read, or `write` fails.
+    pub async fn download(
+        &self,
+        name: &str,
+        mut write: impl FnMut(u64, &[u8]) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let mut offset = 0_u64;
         let attempt = async || {
             // A range must not be empty, so the last byte is read again.
-            received.pop();
-            let offset = received.len() as u64;
+            offset = offset.saturating_sub(1);
             let mut download = self.hedged(0, || self.storage.get(name, offset)).await?;
             let stalled = || Error::Unavailable(format!("the download of {name} has stalled"));
             while let Some(chunk) =
                 timeout(&*self.host, STALL_MAX, download.next()).await.ok_or_else(stalled)?
             {
-                received.extend_from_slice(&chunk?);
-                if received.len() as u64 > OBJECT_BYTES_MAX {
-                    return Err(Error::damaged(
-                        name,
-                        format!("it has more than {OBJECT_BYTES_MAX} bytes"),
-                    ));
-                }
+                let chunk = chunk?;
+                write(offset, &chunk)?;
+                offset += chunk.len() as u64;
             }
             Ok(())
         };
-        self.retried(attempt).await?;
-        Ok(received.into())
+        self.retried(attempt).await
     }
 
-    pub(crate) async fn size(&self, name: &str) -> Result<u64, Error> {
+    /// The size of an object in bytes.
+    ///
+    /// # Errors
+    /// If the object is missing or cannot be read.
+    pub async fn size(&self, name: &str) -> Result<u64, Error> {
         self.retried(async || self.hedged(0, || self.storage.size(name)).await).await
     }
 

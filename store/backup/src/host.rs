@@ -63,6 +63,9 @@ pub type Response<'a, T> = LocalBoxFuture<'a, Result<T, Error>>;
 /// The bytes of an object, as they arrive.
 pub type Download = LocalBoxStream<'static, Result<Bytes, Error>>;
 
+/// The name of the object at the URL itself, which may have any size.
+pub const OBJECT_AT_URL: &str = "";
+
 /// An object store. Names are relative to the backup URL. A call is one attempt, and may never
 /// return.
 pub trait Storage: Send + Sync {

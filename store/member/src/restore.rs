@@ -111,7 +111,7 @@ impl Image {
         self.read_in(&std::env::temp_dir())
     }
 
-    fn read_in(&self, scratch: &Path) -> Result<(Store, Contents), ImageError> {
+    pub(crate) fn read_in(&self, scratch: &Path) -> Result<(Store, Contents), ImageError> {
         match &self.state {
             State::Etcd(db) => {
                 Ok(image::read_in(db, scratch).map_err(|error| error.within(&self.path))?)

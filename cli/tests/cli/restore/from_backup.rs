@@ -73,6 +73,37 @@ fn a_missing_state_is_refused() {
     assert_eq!(next_revision(&new), 3);
 }
 
+/// A snapshot file starts a cluster too. A member with another file, a damaged file or a flag for
+/// continuous backups stores nothing.
+#[test]
+fn a_snapshot_file_starts_a_cluster() {
+    let old = Cluster::start(1, &[]);
+    let file = super::saved(&old);
+    let revision = next_revision(&old) - 1;
+    let later = old.save_snapshot();
+    let damaged = old.directory().join("damaged");
+    let mut bytes = fs::read(&file).expect("a snapshot");
+    *bytes.last_mut().expect("a hash") ^= 1;
+    fs::write(&damaged, bytes).expect("written");
+
+    let url = format!("--restore-url=file://{}", file.display());
+    let new = Cluster::prepare(2, &[&url, "--restore-bump-revision=1000"]);
+    new.members[0].start();
+    for (flag, reason) in [
+        (format!("--restore-url={later}"), "a different snapshot"),
+        (format!("--restore-url={}", damaged.display()), "sha256"),
+        (format!("--restore-key-file=none {url}"), "only for a continuous backup"),
+    ] {
+        new.members[1].add_flags(flag.split(' '));
+        new.members[1].start();
+        assert!(!new.members[1].await_exit().success());
+        assert!(new.members[1].log().contains(reason), "{}", new.members[1].log());
+    }
+    new.members[1].start_with("--restore-key-file=");
+    assert_eq!(next_revision(&new), revision + 1000 + 1);
+    assert_eq!(new.members[1].client().read("k9").expect("read"), Some(super::base64("v49")));
+}
+
 /// The drill of the manual prints production's hash twice, and fails on a damaged backup. Only its
 /// ports differ here.
 #[test]

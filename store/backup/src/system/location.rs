@@ -69,8 +69,9 @@ impl Location {
         )
     }
 
-    /// The directory of a file URL.
-    pub(super) fn directory(&self) -> Option<PathBuf> {
+    /// The path of a file URL.
+    #[must_use]
+    pub fn local_path(&self) -> Option<PathBuf> {
         if self.scheme != Scheme::Local {
             return None;
         }

@@ -17,7 +17,7 @@ use object_store::{
 use super::location::Location;
 use super::provider;
 use crate::envelope::OBJECT_BYTES_MAX;
-use crate::host::{Download, Entry, PAGE_ENTRIES, Response, Storage};
+use crate::host::{Download, Entry, OBJECT_AT_URL, PAGE_ENTRIES, Response, Storage};
 use crate::{Error, Timestamp};
 
 struct Provider {
@@ -116,7 +116,7 @@ fn or_missing<T>(name: &str, outcome: object_store::Result<T>) -> Result<T, Erro
 impl Storage for Provider {
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Response<'a, ()> {
         Box::pin(async move {
-            if let Some(root) = self.location.directory()
+            if let Some(root) = self.location.local_path()
                 && let Some((cluster, _)) = name.split_once('/')
             {
                 let directory = root.join(cluster);
@@ -138,7 +138,7 @@ impl Storage for Provider {
             let options =
                 GetOptions::new().with_range((offset > 0).then_some(GetRange::Offset(offset)));
             let found = or_missing(name, self.store.get_opts(&self.path(name), options).await)?;
-            if !(1..=OBJECT_BYTES_MAX).contains(&found.meta.size) {
+            if name != OBJECT_AT_URL && !(1..=OBJECT_BYTES_MAX).contains(&found.meta.size) {
                 return Err(Error::damaged(name, format!("it has {} bytes", found.meta.size)));
             }
             Ok(match found.payload {

@@ -40,6 +40,8 @@ pub struct RestoreOptions {
     /// A part of the name of the cluster's directory at the URL; empty matches all clusters.
     pub(crate) cluster: String,
     pub(crate) branch: Option<String>,
+    /// A flag that is set, and that has no meaning for a snapshot file.
+    pub(crate) backup_only_flag: Option<&'static str>,
     /// The amount to add to the restored revision.
     pub(crate) bump: u64,
     /// A hash of the `SELECTORS`, which all members must share. It is never zero, so that mixing it
@@ -112,7 +114,9 @@ pub(super) fn read_restore(
         return Ok(None);
     }
     let dependents = SELECTORS.into_iter().chain(["restore-key-file"]);
-    let Some(location) = location(values, "restore-url", dependents)? else { return Ok(None) };
+    let Some(location) = location(values, "restore-url", dependents.clone())? else {
+        return Ok(None);
+    };
     let [revision, at, cluster, branch, _] = SELECTORS.map(|flag| values.get(flag).trim());
     let target = match (revision, at) {
         ("", "") => Target::Newest,
@@ -131,12 +135,16 @@ pub(super) fn read_restore(
         "none" => None,
         _ => key(values, "restore-key-file")?,
     };
+    let backup_only_flag = dependents
+        .filter(|flag| *flag != "restore-bump-revision")
+        .find(|flag| !values.get(flag).is_empty());
     Ok(Some(RestoreOptions {
         location,
         key,
         target,
         cluster: cluster.to_owned(),
         branch: (!branch.is_empty()).then(|| branch.to_owned()),
+        backup_only_flag,
         bump: values.integer("restore-bump-revision", 0, i64::MAX)?.unsigned_abs(),
         digest: 1 + u64::from(crc32c::crc32c(
             SELECTORS.map(|flag| values.get(flag).trim()).join("\n").as_bytes(),

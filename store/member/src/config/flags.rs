@@ -169,8 +169,8 @@ const HONOURED: &[Flag] = honoured! {
     "backup-retention" = "7d",
     /// Synod: encrypt the backup with the key in this file; create one with `openssl rand -hex 32`
     "backup-key-file" = "",
-    /// Synod: start a new cluster from the continuous backup at this URL; the same on all members;
-    /// ignored by a member with data
+    /// Synod: start a new cluster from the continuous backup or the snapshot file at this URL; the
+    /// same on all members; ignored by a member with data
     "restore-url" = "",
     /// Synod: restore this revision instead of the newest state
     "restore-revision" = "",

@@ -5,8 +5,10 @@
 //! | `inputs` | the data directory and the flags, as the decision sees them |
 //! | `messages` | the words for its waits and refusals |
 //! | `from_backup` | the download of `--restore-url` |
+//! | `from_snapshot` | the same, if that URL names a snapshot file |
 
 mod from_backup;
+mod from_snapshot;
 mod inputs;
 mod messages;
 
