@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use serde_json::json;
 
+use crate::common::authority::Authority;
 use crate::common::{
     Client, Cluster, Member, Process, SYNOD, base64, ended, free_ports, installed_or_skip, until,
 };
@@ -177,6 +179,45 @@ fn the_chart_scales_by_replicas_alone() {
     cluster.members[4].start();
     cluster.members[4].await_log("does not want a member");
     upgrade(&cluster, 3);
+}
+
+/// The hook fails if pods with the new values could not work with the running members. It passes
+/// once the cluster is stopped.
+#[test]
+fn the_hook_refuses_what_the_members_have_stored() {
+    let cluster = Cluster::start(2, &[]);
+    let ca = Authority::new(cluster.directory(), "ca").file;
+    let [first, second] = [0, 1].map(|it| format!("127.0.0.1:{}", cluster.members[it].peer));
+    let hook = |members: String, flag: &str| {
+        let mut command = Command::new(SYNOD);
+        command.args(["scale", &members, flag, "--if-running", "--check-only", "--wait=3"]);
+        let (status, said) = ended(command.arg("--peer-trusted-ca-file").arg(&ca));
+        if status.success() { Ok(()) } else { Err(said) }
+    };
+    let both = |scheme| format!("m0={scheme}://{first},m1={scheme}://{second}");
+    let refusal = |members, flag: &str| hook(members, flag).expect_err("a refusal");
+    assert_eq!(hook(both("http"), "--protocol=raft"), Ok(()));
+    assert!(refusal(both("https"), "--protocol=raft").contains("a peer port is open"));
+    assert!(refusal(both("http"), "--protocol=paxos").contains("the cluster runs raft"));
+    let surplus = format!("--also-ask=http://{second}");
+    until("both members have started", || hook(format!("m0=http://{first}"), &surplus).is_err());
+    cluster.kill_all();
+    assert_eq!(hook(both("https"), "--protocol=paxos"), Ok(()));
+}
+
+/// A member does not warn of the mode that Kubernetes gives a volume, but of any wider one.
+#[test]
+fn the_mode_of_a_volume_is_accepted() {
+    let cluster = Cluster::start(1, &[]);
+    let member = &cluster.members[0];
+    for (mode, warns) in [(0o2770, false), (0o770, true)] {
+        member.kill();
+        for directory in [member.data.clone(), member.data.join("member")] {
+            fs::set_permissions(directory, PermissionsExt::from_mode(mode)).expect("a mode");
+        }
+        cluster.revive(0);
+        assert_eq!(member.log().contains("other users can"), warns, "{}", member.log());
+    }
 }
 
 /// An override renames every object and address, so that nothing collides with a parent chart.

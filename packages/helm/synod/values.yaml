@@ -6,7 +6,7 @@ autoReplace: true
 clusterState: new
 
 # The objects are named after the release. Under a parent chart, set one of these two.
-# Never change them for an existing release: other names mean other volumes, and so an empty cluster.
+# They cannot change later: other names mean other volumes, and so an empty cluster.
 nameOverride: ""  # Gives RELEASE-NAME.
 fullnameOverride: ""
 # For all objects and pods.
@@ -23,7 +23,7 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []  # Such as [{name: registry}].
 
-# raft, multipaxos, paxos, primary-backup or causal.
+# raft, multipaxos, paxos, primary-backup or causal. It cannot change later.
 protocol: raft
 # More flags of `synod serve`: ["--auto-compaction-retention=1h"].
 extraFlags: []
@@ -40,6 +40,7 @@ tls:
   # For clients, who need a certificate of the same authority.
   clientSecret: ""
   # For members among themselves. Must name *.NAME-members.NAMESPACE.svc.cluster.local, where NAME is the StatefulSet's.
+  # Set it at the installation. To add it later, follow docs/helm.md.
   peerSecret: ""
 
 # With `replicas: 2`, a witness lets either member continue alone (docs/witness.md).
@@ -60,10 +61,10 @@ backup:
   # A secret whose entry `key` encrypts the backup.
   keySecret: ""
 
-# Start a new cluster from a continuous backup, with backup.credentialsSecret. Pods with data ignore it.
+# Start a new cluster from a continuous backup or a snapshot file, with backup.credentialsSecret. Pods with data ignore it.
 restore:
-  url: ""
-  # The newest state, unless one of these two is set.
+  url: ""  # Such as s3://bucket/prod, or s3://bucket/old.db.
+  # Of a continuous backup: the newest state, unless one of these two is set.
   revision: ""
   time: ""  # Such as 2026-03-01T14:30:00Z.
   # If `synod backup list` shows several.
@@ -82,6 +83,7 @@ podLabels: {}
 # An existing service account for the members, for example one with a workload identity for the bucket.
 serviceAccountName: ""
 
+# It is part of the peer URLs, which the members store.
 clusterDomain: cluster.local
 nodeSelector: {}
 tolerations: []

@@ -66,5 +66,5 @@ mod take_over;
 pub use error::{DataDirError, MemberError};
 pub use layout::has_member;
 pub use member::Member;
-pub use replace::scale::{Scaled, scale};
+pub use replace::scale::{ScaleRequest, Scaled, scale};
 pub use stop::Stopper;

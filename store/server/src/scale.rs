@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use synod_front::values::Address;
-use synod_member::Scaled;
 use synod_member::config::{DEFAULT_TOKEN, InitialCluster};
+use synod_member::{ScaleRequest, Scaled};
 use synod_tls::Rules;
 use synod_tls::client::ClientFiles;
 
@@ -43,9 +43,17 @@ pub struct Options {
     #[arg(long, value_name = "SECONDS", default_value_t = 120)]
     wait: u64,
     /// Succeed even if no leader confirms the list, as when the cluster is not running. Still fail
-    /// if an unlisted member was found and could not be removed
+    /// if an unlisted member was found and could not be removed, or if the peer ports reject the
+    /// command, as with the wrong scheme or CA
     #[arg(long)]
     if_running: bool,
+    /// Fail if the cluster runs another protocol
+    #[arg(long, value_name = "NAME")]
+    protocol: Option<String>,
+    /// Change nothing, and need no leader or --auto-scale. Fail if a URL of --also-ask is still a
+    /// member's
+    #[arg(long)]
+    check_only: bool,
 }
 
 /// Runs the command.
@@ -66,17 +74,19 @@ fn scale(options: &Options) -> Result<()> {
         tls.clone().open()?;
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let scaling = synod_member::scale(
-        &wanted,
-        &options.also_ask,
-        tls,
-        Duration::from_secs(options.wait),
-        |line| eprintln!("{line}"),
-    );
+    let request = ScaleRequest {
+        wanted: &wanted,
+        also_asked: &options.also_ask,
+        protocol: options.protocol.as_deref(),
+        is_check_only: options.check_only,
+        timeout: Duration::from_secs(options.wait),
+    };
+    let scaling = synod_member::scale(&request, tls, |line| eprintln!("{line}"));
     match runtime.block_on(scaling).map_err(|why| anyhow!(why))? {
         Scaled::Done => {
             println!("Scaled to {}", Vec::from_iter(wanted.members.into_keys()).join(", "))
         }
+        Scaled::Checked => println!("The cluster answers; its members are unchanged"),
         Scaled::Unconfirmed(why) if options.if_running => {
             eprintln!("synod scale: not scaled: {why}")
         }

@@ -11,11 +11,15 @@
 {{- if and $restore.url (ne .Values.protocol "raft") }}{{ fail "restore.url needs protocol=raft" }}{{ end -}}
 {{- if and $restore.url .Release.IsInstall (ne .Values.clusterState "new") }}{{ fail "restore.url needs clusterState=new" }}{{ end -}}
 {{- if and $restore.revision $restore.time }}{{ fail "set either restore.revision or restore.time" }}{{ end -}}
+{{- if .Release.IsUpgrade }}{{ include "synod.checkUpgrade" . }}{{ end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ include "synod.name" . }}
   labels: {{- include "synod.labels" . | nindent 4 }}
+  annotations:
+    # Distinguishes several copies of this chart in one release, whatever their names are.
+    synod/chart-path: {{ .Template.BasePath | quote }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ include "synod.fullname" . }}-members
@@ -49,6 +53,8 @@ spec:
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
+        # Otherwise each new pod opens all existing files to the group.
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
@@ -157,6 +163,12 @@ spec:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
             - {name: metrics, containerPort: 2381}
+          {{- if semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}
+          # Nodes route new connections to a deleted pod until they learn of the deletion.
+          lifecycle:
+            preStop:
+              sleep: {seconds: 5}
+          {{- end }}
           # The time to read a large data directory. Not /readyz: a learner, or a member without a majority, is alive and not ready.
           startupProbe:
             httpGet: {path: /livez, port: metrics}

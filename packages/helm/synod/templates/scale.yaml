@@ -1,4 +1,5 @@
-{{- if and (include "synod.automatic" .) (gt (int .Values.replicas) 0) }}
+{{- if gt (int .Values.replicas) 0 }}
+# Fails if the running members could not work with pods of the new values.
 # Removes members while their pods still run: the StatefulSet stops them all at once, which could cost the quorum.
 apiVersion: batch/v1
 kind: Job
@@ -49,6 +50,10 @@ spec:
           {{- /* The first surplus pod reveals a larger cluster, even if the pods that stay are down. */}}
           {{- $next := include "synod.host" (dict "pod" (printf "%s-%d" (include "synod.fullname" .) (int .Values.replicas)) "root" .) }}
           {{- $args = append $args (printf "--also-ask=%s://%s:2380" (include "synod.peerScheme" .) $next) }}
+          {{- $args = append $args (print "--protocol=" .Values.protocol) }}
+          {{- if not (include "synod.automatic" .) }}
+          {{- $args = append $args "--check-only" }}
+          {{- end }}
           {{- if .Values.tls.peerSecret }}
           {{- $args = concat $args (list "--peer-cert-file=/tls/peer/tls.crt" "--peer-key-file=/tls/peer/tls.key" "--peer-trusted-ca-file=/tls/peer/ca.crt") }}
           {{- end }}

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use synod::joining::question::RETRY;
+use synod::joining::page::Page;
+use synod::joining::question::{Outcome, QUESTION_STEP_MAX, RETRY};
 use synod::joining::remote::{self, RequestError};
-use synod::joining::survey::Surveyor;
-use synod_net::{Address, PeerSecurity, PeerTls};
+use synod::joining::survey::{Survey, Surveyor};
+use synod_net::{Address, PeerSecurity, PeerTls, connect};
 use synod_node::{Decline, MemberReply, MemberRequest};
 use synod_tls::client::ClientFiles;
 
@@ -18,27 +19,41 @@ use crate::config::InitialCluster;
 /// reports that the list is unconfirmed.
 const IDLE_MAX: Duration = Duration::from_secs(15);
 
+/// What `synod scale` is asked to do.
+pub struct ScaleRequest<'a> {
+    /// The members that the cluster should have.
+    pub wanted: &'a InitialCluster,
+    /// Further peer URLs at which to look for the cluster.
+    pub also_asked: &'a [Address],
+    /// The protocol that the cluster must run.
+    pub protocol: Option<&'a str>,
+    /// Whether the members stay as they are. None of `also_asked` may then be a member.
+    pub is_check_only: bool,
+    /// When to give up.
+    pub timeout: Duration,
+}
+
 /// How scaling has ended without an error.
 #[derive(Debug)]
 pub enum Scaled {
     /// The cluster has the list, and no member outside it.
     Done,
+    /// A member has answered a request that only checks.
+    Checked,
     /// No leader took the list, for this reason; but no member outside it is known either.
     Unconfirmed(String),
 }
 
-/// Scales a cluster to the `wanted` members. `also_asked` has further peer URLs at which to look
-/// for the leader. `progress` gets a line whenever the members to remove change.
+/// Scales a cluster. `progress` gets a line whenever the members to remove change.
 ///
 /// # Errors
 /// One sentence: why the cluster refuses, or what was left to do after `timeout`.
 pub async fn scale(
-    wanted: &InitialCluster,
-    also_asked: &[Address],
+    scaling: &ScaleRequest<'_>,
     tls: ClientFiles,
-    timeout: Duration,
     mut progress: impl FnMut(&str),
 ) -> Result<Scaled, String> {
+    let ScaleRequest { wanted, also_asked, timeout, .. } = *scaling;
     let security = PeerSecurity::dialling(&PeerTls { dialled: tls, ..PeerTls::default() });
     let security = Arc::new(security);
     let mut surveyor = Surveyor::new(security.clone());
@@ -51,6 +66,12 @@ pub async fn scale(
     let mut surplus = String::new();
     loop {
         let survey = surveyor.take(&listed).await;
+        if let Some(page) = survey.pages().max_by_key(|page| page.applied) {
+            check(scaling, page)?;
+            if scaling.is_check_only {
+                return Ok(Scaled::Checked);
+            }
+        }
         let leader = survey.leaders().next();
         if let Some(page) = leader.map(|(_, page)| page).or(survey.pages().next()) {
             let outside = page
@@ -87,6 +108,7 @@ pub async fn scale(
         };
         let is_in_progress = leader.is_some() || !surplus.is_empty();
         if !is_in_progress && since.elapsed() >= timeout.min(IDLE_MAX) {
+            check_nothing_runs(&survey).await?;
             return Ok(Scaled::Unconfirmed(reason));
         }
         if since.elapsed() >= timeout {
@@ -94,4 +116,48 @@ pub async fn scale(
         }
         tokio::time::sleep(RETRY).await;
     }
+}
+
+/// Refuses a request that does not fit the cluster which `page` describes.
+fn check(scaling: &ScaleRequest<'_>, page: &Page) -> Result<(), String> {
+    if let Some(protocol) = scaling.protocol
+        && protocol != page.protocol
+    {
+        return Err(format!(
+            "the cluster runs {}, not {protocol}. The protocol is stored in the data, and cannot \
+             be changed",
+            page.protocol
+        ));
+    }
+    let is_unlisted = |url| scaling.also_asked.contains(url);
+    let mut started = page.members.iter().filter(|member| member.started);
+    match started.find(|member| member.urls.iter().any(is_unlisted)) {
+        Some(member) if scaling.is_check_only => Err(format!(
+            "{} is not listed, but is still a member: first run `synod member remove {:x}`",
+            member.name, member.id.0
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Fails if no member has answered, and an open peer port has rejected the question. Such a cluster
+/// may be serving with other TLS settings than this command's, so it must not count as stopped.
+///
+/// A port that is only silent is no such evidence. Neither is one that completes the handshake and
+/// then closes: members that check the SANs of their peers do that to any other host.
+async fn check_nothing_runs(survey: &Survey) -> Result<(), String> {
+    if survey.pages().next().is_some() {
+        return Ok(());
+    }
+    let rejected = survey.0.iter().filter(|(_, outcome)| matches!(outcome, Outcome::Absent(_)));
+    let attempts = rejected.map(|(url, _)| connect::open(url, None, QUESTION_STEP_MAX));
+    if !futures_util::future::join_all(attempts).await.iter().any(Result::is_ok) {
+        return Ok(());
+    }
+    Err(format!(
+        "a peer port is open, but no member answers this command: {}. Check that the URLs' scheme \
+         (http or https) and the CA are those of the running members. Their peer URLs are stored \
+         in the data, so a restart with another scheme would lose the quorum",
+        survey.summary()
+    ))
 }
