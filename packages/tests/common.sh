@@ -41,7 +41,7 @@ engine() { podman --runtime runc --root "$HOME/store" --storage-driver vfs --cgr
 # Sets $image to the name of the default image.
 load_images() {
   engine load --quiet --input "$release"/synod-*-images.tar >/dev/null
-  image=$(engine images --format '{{.Repository}}:{{.Tag}}' | grep -vE -- '-(nonroot|kubeadm)$')
+  image=$(engine images --format '{{.Repository}}:{{.Tag}}' | grep -vE -- '-(nonroot|kubeadm)$|/etcd:')
 }
 
 # start NAME ARGUMENTS. Podman's default limits are higher than some machines allow.
