@@ -69,7 +69,7 @@ jobs:
         run: |
           sudo apt-get update -qq
           sudo apt-get install -y -qq podman runc
-          micromamba create -y -q -p "$RUNNER_TEMP/tools" -c conda-forge kubernetes-helm kubernetes-server=1.34
+          micromamba create -y -q -p "$RUNNER_TEMP/tools" -c conda-forge kubernetes-helm
       - name: Pack and test
         run: |
           sudo env "PATH=$RUNNER_TEMP/tools/bin:$PATH" packages/release target/dist/programs
