@@ -66,6 +66,9 @@ class Operator:
 
         until(f"{name} has {replicas} ready pods", is_settled)
 
+    def await_outage(self) -> None:
+        until("the quorum is lost", lambda: not get(self.node, "statefulset db")["status"].get("readyReplicas"))
+
     def address(self, service: str) -> str:
         return str(get(self.node, f"service {service}")["spec"]["clusterIP"])
 
@@ -161,6 +164,13 @@ def upgrade_from_earlier(operator: Operator) -> None:
     with step("the earlier release's chart is installed"):
         operator.run("helm install db earlier/synod-*.tgz --set image.repository=localhost/synod --wait")
         operator.run("kubectl exec db-0 -- synod put greeting hello")
+    operator.create_peer_secret("db-peers")
+    with step("that chart loses the quorum to `tls.peerSecret`, and is rolled back"):
+        operator.run("helm upgrade db earlier/synod-*.tgz --reuse-values --set tls.peerSecret=db-peers")
+        operator.await_outage()
+        operator.manual("Upgrading", 2)
+        operator.await_settled("db", 3)
+        operator.require_key("db")
     with operator.writing("`helm upgrade` from the earlier release"):
         operator.manual("Upgrading")
     images = {pod["spec"]["containers"][0]["image"] for pod in get(operator.node, "pods")["items"]}
@@ -197,7 +207,6 @@ def change_members(operator: Operator) -> None:
 
 
 def turn_on_tls(operator: Operator) -> None:
-    operator.create_peer_secret("db-peers")
     with operator.writing("changes of stored values are refused"):
         for value in ("tls.peerSecret=db-peers", "clusterDomain=example.org", "protocol=multipaxos", "nameOverride=other", "fullnameOverride=other"):
             operator.require_refusal(f"{UPGRADE} --set {value}", value.partition("=")[0])
@@ -219,7 +228,7 @@ def lose_majority(operator: Operator) -> None:
     with step("two of three volumes are lost"):
         operator.run("kubectl delete pvc data-db-0 data-db-1 --wait=false && kubectl delete pod db-0 db-1")
         until("the empty pods wait", lambda: all("waiting" in operator.run(f"kubectl logs db-{number}") for number in (0, 1)))
-        until("no pod is ready", lambda: not get(operator.node, "statefulset db")["status"].get("readyReplicas"))
+        operator.await_outage()
         operator.manual("When a majority is lost")
         operator.await_settled("db", 3)
         operator.require_key("db")
