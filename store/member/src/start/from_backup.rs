@@ -3,7 +3,8 @@
 //! The bucket may still be written, so only the member whose name sorts first decides which state
 //! the flags mean. The others read that *choice* from a peer port, and all download it at the same
 //! time. Nothing is written to the bucket. The cluster ID depends on the restored state, so members
-//! that differ nevertheless refuse each other.
+//! that differ nevertheless refuse each other. For a snapshot file the choice is the digest of its
+//! store, so the first member reads the file before the others do.
 
 #![expect(clippy::disallowed_methods, reason = "it runs before the member is ready")]
 
