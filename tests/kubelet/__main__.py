@@ -17,7 +17,7 @@ from .images import ROOT, Release, earlier_release, write_kubernetes_images
 from .manual import Page
 from .nodes import Failure, Lab
 
-SCENARIOS = {"upgrade": control_plane.upgrade, "migration": control_plane.migration, "chart": chart.chart}
+SCENARIOS = {"chart": chart.chart, "upgrade": control_plane.upgrade, "migration": control_plane.migration}
 
 
 def absolute(text: str) -> Path:

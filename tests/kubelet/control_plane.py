@@ -205,4 +205,5 @@ def upgrade(cluster: Cluster) -> None:
         switch_data(cluster, [first])
         await_members(cluster, [first], current.version)
         first.run("kubectl delete node cp2 cp3")
+        first.run("kubectl taint node cp1 node-role.kubernetes.io/control-plane-")
         require_a_pod_runs(first, "remaining")
