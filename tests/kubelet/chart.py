@@ -164,13 +164,6 @@ def upgrade_from_earlier(operator: Operator) -> None:
     with step("the earlier release's chart is installed"):
         operator.run("helm install db earlier/synod-*.tgz --set image.repository=localhost/synod --wait")
         operator.run("kubectl exec db-0 -- synod put greeting hello")
-    operator.create_peer_secret("db-peers")
-    with step("that chart loses the quorum to `tls.peerSecret`, and is rolled back"):
-        operator.run("helm upgrade db earlier/synod-*.tgz --reuse-values --set tls.peerSecret=db-peers")
-        operator.await_outage()
-        operator.manual("Upgrading", 2)
-        operator.await_settled("db", 3)
-        operator.require_key("db")
     with operator.writing("`helm upgrade` from the earlier release"):
         operator.manual("Upgrading")
     images = {pod["spec"]["containers"][0]["image"] for pod in get(operator.node, "pods")["items"]}
@@ -207,6 +200,19 @@ def change_members(operator: Operator) -> None:
 
 
 def turn_on_tls(operator: Operator) -> None:
+    operator.create_peer_secret("db-peers")
+    with step("the earlier chart loses the quorum to `tls.peerSecret`, and is rolled back"):
+        values = f"tls.peerSecret=db-peers,image.tag={operator.cluster.inputs.current.version}"
+        operator.run(f"helm upgrade db earlier/synod-*.tgz --reuse-values --no-hooks --set {values}")
+        # Otherwise the update can stall at the first pod, with the quorum intact.
+        operator.run("kubectl delete pod db-0 db-1 --wait=false")
+        until("all pods have the new values", lambda: get(operator.node, "statefulset db")["status"].get("updatedReplicas") == 3)
+        until("the members cannot connect", lambda: "speaks TLS" in operator.run("kubectl logs db-0"))
+        operator.await_outage()
+        operator.manual("Upgrading", 2)
+        operator.await_settled("db", 3)
+        operator.require_key("db")
+
     with operator.writing("changes of stored values are refused"):
         for value in ("tls.peerSecret=db-peers", "clusterDomain=example.org", "protocol=multipaxos", "nameOverride=other", "fullnameOverride=other"):
             operator.require_refusal(f"{UPGRADE} --set {value}", value.partition("=")[0])
