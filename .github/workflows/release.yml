@@ -71,9 +71,6 @@ jobs:
           sudo apt-get update -qq
           sudo apt-get install -y -qq podman runc dnsmasq-base
           micromamba create -y -q -p "$RUNNER_TEMP/tools" -c conda-forge kubernetes-helm
-      # conda-forge has no Kubernetes for arm64.
-      - if: runner.arch == 'X64'
-        run: micromamba install -y -q -p "$RUNNER_TEMP/tools" -c conda-forge kubernetes-server=1.34
       # The runner's own C library is newer than the one that the Debian package depends on.
       - name: Compile on Debian 12
         run: |
