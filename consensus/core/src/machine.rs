@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::command::Command;
-use crate::repair::LogNeed;
+use crate::repair::{BatchData, LogNeed};
 use crate::stamp::Stamp;
 use crate::types::{Index, NodeId};
 
@@ -109,6 +109,12 @@ pub trait Tuning {
     /// it needs; the batch is applied once the job has ended.
     fn prefetch(&mut self, _batch: &[Command]) -> Option<ReadJob> {
         None
+    }
+
+    /// What the last job of [`Tuning::prefetch`] has found. Unless the batch is ready, it waits,
+    /// and is passed to `prefetch` again.
+    fn batch_data(&self) -> BatchData {
+        BatchData::Ready
     }
 
     /// Whether a snapshot would free much disk space now, although few commands came since the

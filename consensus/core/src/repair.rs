@@ -136,6 +136,17 @@ pub enum LogNeed {
     LastCopy,
 }
 
+/// Whether a state machine has the data from its own files that the next batch needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BatchData {
+    /// The batch can be applied.
+    Ready,
+    /// Some data cannot be read. The machine is repairing it.
+    Damaged,
+    /// The repair has found no copy so far. Peers may have applied the batch, and dropped the data.
+    Lost,
+}
+
 /// Whether a read has failed because a file has changed, is too short, or is missing.
 #[must_use]
 pub fn is_damage(error: &io::Error) -> bool {

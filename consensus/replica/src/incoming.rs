@@ -66,6 +66,12 @@ impl Incoming {
         self.current.as_ref().map(|current| current.at)
     }
 
+    /// Whether a snapshot is incoming, and its sender was heard recently.
+    pub(crate) fn is_alive(&self, now: Time) -> bool {
+        let silence_max = self.patience * SILENT_PATIENCES;
+        self.current.as_ref().is_some_and(|current| now <= current.heard_at + silence_max)
+    }
+
     /// How many bytes of this transfer were passed to the disk; `None` if it is not the incoming
     /// transfer.
     pub(crate) fn given(&self, from: NodeId, transfer: TransferId) -> Option<u64> {

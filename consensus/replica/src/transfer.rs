@@ -285,15 +285,11 @@ impl Transfers {
                 return false;
             };
             self.outcomes.push((*to, Err(error.to_string())));
-            if synod_core::repair::is_damage(&error) {
-                // The node replaces a damaged snapshot, so the next attempt can succeed.
-                failed.push(*to);
-            } else {
-                // The next attempt will probably fail too. The attempt's duration is added to the
-                // pause, so that futile copies take less than half of the disk's time.
-                let took = now.since(outgoing.begun_at).min(EXTRA_PAUSE_MAX);
-                self.pauses.entry(*to).or_default().back_off(now + took, self.limits.patience);
-            }
+            // The next attempt may fail too, because a repair takes time or finds no copy. The
+            // attempt's duration is added to the pause, so that futile copies take less than half
+            // of the disk's time.
+            let took = now.since(outgoing.begun_at).min(EXTRA_PAUSE_MAX);
+            self.pauses.entry(*to).or_default().back_off(now + took, self.limits.patience);
             emit(Effect::Unreadable(error));
             false
         });

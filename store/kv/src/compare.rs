@@ -29,7 +29,7 @@ pub(crate) fn all_hold(
 }
 
 /// Whether every key in the interval of a compare satisfies it.
-pub(crate) fn holds(view: &View, compare: &Compare, read: ReadValue<'_>) -> Result<bool, OpError> {
+fn holds(view: &View, compare: &Compare, read: ReadValue<'_>) -> Result<bool, OpError> {
     if compare.range_end.is_empty() {
         return satisfies(read, compare, view.live(&compare.key));
     }
@@ -66,6 +66,14 @@ fn leaf_satisfies(compare: &Compare, leaf: &Leaf) -> bool {
     }
 }
 
+/// Whether a compare must read a version's value. A different checksum proves a different value
+/// without a read.
+pub(crate) fn needs_value(compare: &Compare, record: &Record<'_>) -> bool {
+    let CompareTarget::Value(given) = &compare.target else { return false };
+    let is_equality = matches!(compare.result, CompareResult::Equal | CompareResult::NotEqual);
+    !is_equality || record.has_value(given)
+}
+
 /// Whether one key satisfies a compare. `record` is `None` for a missing key.
 fn satisfies(
     read: ReadValue<'_>,
@@ -74,7 +82,6 @@ fn satisfies(
 ) -> Result<bool, OpError> {
     // All numbers of a missing key are 0. Clients rely on that to test whether a key exists.
     let pair = record.map(|record| record.stored()).unwrap_or_default();
-    let is_equality = matches!(compare.result, CompareResult::Equal | CompareResult::NotEqual);
     let order = match &compare.target {
         CompareTarget::Version(given) => pair.version.cmp(given),
         CompareTarget::Create(given) => pair.create.cmp(given),
@@ -84,9 +91,8 @@ fn satisfies(
             // In etcd, every compare of a missing key's value fails, even "not equal".
             None => return Ok(false),
             Some(record) if record.inline().is_some() => pair.value.cmp(given),
-            // A different checksum proves a different value without a read. Any order but `Equal`
-            // will do.
-            Some(record) if is_equality && !record.has_value(given) => Ordering::Less,
+            // The values differ, so any order but `Equal` will do.
+            Some(record) if !needs_value(compare, &record) => Ordering::Less,
             Some(record) => read(&record)?.cmp(given),
         },
     };

@@ -68,6 +68,9 @@ impl Copier {
         // A value from a file must match its record's checksum, so that wrong bytes never reach a
         // client.
         let is_intact = matches!(place, Place::Memory(_)) || record.has_value(&value);
+        if !is_intact {
+            place.mark_as_damaged();
+        }
         is_intact.then_some(value)
     }
 

@@ -138,3 +138,14 @@ pub enum OpError {
     #[error("{0}")]
     NeedsOneOrder(&'static str),
 }
+
+impl From<OpError> for std::io::Error {
+    /// An unreadable value stays [damage](synod_core::repair::is_damage) for the crates that know
+    /// nothing of the store.
+    fn from(error: OpError) -> std::io::Error {
+        match error {
+            OpError::Unreadable => std::io::Error::new(std::io::ErrorKind::InvalidData, error),
+            _ => std::io::Error::other(error),
+        }
+    }
+}

@@ -112,7 +112,7 @@ impl History {
                 pair
             } else if let Some(copier) = &mut self.copier {
                 copier.put(arena, &record, &mut self.pair);
-                copier.check().map_err(io::Error::other)?;
+                copier.check()?;
                 &self.pair
             } else {
                 self.pair.resize(record.pair_len(), 0);

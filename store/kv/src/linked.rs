@@ -130,7 +130,7 @@ impl WholeSnapshot {
         let raw = read(length.ok_or_else(|| invalid("a record without a length"))? as u64)?;
         let (record, _) =
             Record::parse_checked(&raw).ok_or_else(|| invalid("an invalid record"))?;
-        self.arena.put_whole_record(&record, copier, out).map_err(io::Error::other)?;
+        self.arena.put_whole_record(&record, copier, out)?;
         Ok(raw.len() as u64)
     }
 }

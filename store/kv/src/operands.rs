@@ -2,14 +2,16 @@
 //! keeps (`ignore_value`).
 //!
 //! They are read before the write is applied, by another thread if they are *cold*: if reading them
-//! may wait for the disk, or take long. Both branches of a transaction count, because an earlier
-//! command of its batch may change which one runs. No result depends on any of this: a value that
-//! was not read ahead is read when it is needed.
+//! may wait for the disk, or take long. Both branches of a transaction count, and all keys of a
+//! compared range, because an earlier command of its batch may change which of them matter. No
+//! result depends on any of this: a value that was not read ahead is read when it is needed. But a
+//! batch cannot wait once it has begun, so damage must be found here.
 
 use bytes::Bytes;
 use synod_values::Reader;
 
 use crate::arena::Record;
+use crate::compare::needs_value;
 use crate::copier::Copier;
 use crate::error::OpError;
 use crate::op::{ClientRequest, Compare, CompareTarget, Op, Put, Txn, TxnOp};
@@ -82,7 +84,8 @@ impl Operands {
     /// # Errors
     /// [`OpError::Unreadable`].
     pub fn warm(&self, view: &View) -> Result<(), OpError> {
-        self.read(view).map(drop).ok_or(OpError::Unreadable)
+        let values = self.read(view, Reader::default(), PrefetchedValues::default());
+        if values.unreadable.is_empty() { Ok(()) } else { Err(OpError::Unreadable) }
     }
 
     /// The values, unless they are [cold](Operands::are_cold).
@@ -91,34 +94,47 @@ impl Operands {
         if self.compares.iter().any(|compare| !compare.range_end.is_empty()) {
             return None;
         }
-        self.read_with(view, Copier::default())
+        let values = self.read_with(view, Copier::default(), PrefetchedValues::default());
+        values.unreadable.is_empty().then_some(values)
     }
 
-    /// The values, after waiting for the disk; `None` if one cannot be read.
-    pub(crate) fn read(&self, view: &View) -> Option<PrefetchedValues> {
-        self.read_with(view, Copier::waiting(Reader::default()))
+    /// Adds the values to those that are `found` already, waiting for the disk.
+    pub(crate) fn read(
+        &self,
+        view: &View,
+        reader: Reader,
+        found: PrefetchedValues,
+    ) -> PrefetchedValues {
+        self.read_with(view, Copier::waiting(reader), found)
     }
 
-    fn read_with(&self, view: &View, mut copier: Copier) -> Option<PrefetchedValues> {
-        let mut found = PrefetchedValues::default();
-        let mut read = |record: &Record<'_>| {
-            let place = view.arena.values.find(record.rev());
-            let value = copier.value(record, &place).ok_or(OpError::Unreadable)?;
-            found.hold(record.rev(), &value);
-            Ok(value)
+    fn read_with(
+        &self,
+        view: &View,
+        mut copier: Copier,
+        mut found: PrefetchedValues,
+    ) -> PrefetchedValues {
+        let mut read = |record: Record<'_>| {
+            if record.inline().is_some() || found.has(record.rev()) {
+                return;
+            }
+            match copier.value(&record, &view.arena.values.find(record.rev())) {
+                Some(value) => found.hold(record.rev(), &value),
+                None => _ = found.unreadable.insert(record.rev()),
+            }
         };
-        for key in &self.kept {
-            if let Some(record) = view.live(key)
-                && record.inline().is_none()
-            {
-                read(&record).ok()?;
+        for record in self.kept.iter().filter_map(|key| view.live(key)) {
+            read(record);
+        }
+        for compare in &self.compares {
+            let is_needed = |record: &Record<'_>| needs_value(compare, record);
+            if compare.range_end.is_empty() {
+                view.live(&compare.key).into_iter().filter(is_needed).for_each(&mut read);
+            } else {
+                let versions = view.live_span(&compare.key, &compare.range_end);
+                versions.map(|at| view.arena.record(at)).filter(is_needed).for_each(&mut read);
             }
         }
-        // Evaluating a compare reads exactly the values that it needs. Its result does not matter
-        // yet.
-        for compare in &self.compares {
-            crate::compare::holds(view, compare, &mut read).ok()?;
-        }
-        Some(found)
+        found
     }
 }

@@ -7,12 +7,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use synod::engine::{self, Directory, DirectoryError, DirectoryState, OpenedDirectory};
-use synod_core::repair::{Condition, Salvage};
-use synod_core::{AnyOptions, Config, Members, Recovered, Time};
+use synod_core::{AnyOptions, Config, Members, Time};
 use synod_kv::linked;
 use synod_kv::values::{Files, Options};
 use synod_node::{Exclusion, ForcedRecovery, RunError};
-use synod_replica::Halt;
 use synod_wal::{Identity, RealDisk, SnapshotFile};
 
 use crate::config::Settings;
@@ -77,6 +75,10 @@ pub(crate) fn open(
         Options { cache_bytes, cache_bytes_min, are_linked, ..Options::default() },
     )
     .map_err(unreadable)?;
+    let has_peers = membership.addresses().len() > 1 && state != DirectoryState::Forced;
+    if has_peers && settings.protocol.consensus.repair.is_some() {
+        files.rely_on_peers();
+    }
     let ahead = |snapshot: &SnapshotFile| decoding.begin(snapshot.to_ref(), Some(files.clone()));
     let locked = Directory {
         disk,
@@ -205,18 +207,4 @@ pub(crate) fn options_of(
     #[cfg(feature = "mutants")]
     let options = crate::mutant::activate(settings.protocol.consensus, &settings.mutant, options)?;
     Ok(options)
-}
-
-/// Gives up the state on disk for a peer's, because a command has needed a value that cannot be
-/// read.
-pub(crate) fn distrust_state<R>(found: &mut Recovered<R>, halt: Halt) -> Result<(), MemberError> {
-    match found.condition {
-        Condition::Unrepairable => return Err(halt.into()),
-        Condition::Intact => {
-            found.condition = Condition::Damaged(Salvage::of_state(halt.to_string()))
-        }
-        Condition::Damaged(_) => {}
-    }
-    found.snapshot = None;
-    Ok(())
 }

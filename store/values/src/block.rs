@@ -133,6 +133,13 @@ pub(crate) fn is_intact(stored: &[u8], file: u64, offset: u64) -> bool {
     stored.split_first_chunk().is_some_and(|(sum, rest)| *sum == checksum(file, offset, rest))
 }
 
+/// The stored length of the block at the start of `bytes`, if it matches its checksum.
+pub(crate) fn intact_length(bytes: &[u8], file: u64, offset: u64) -> Option<usize> {
+    let frame_bytes = u32::from_le_bytes(*bytes.get(4..)?.first_chunk()?) as usize;
+    let stored = bytes.get(..HEADER_BYTES + frame_bytes)?;
+    is_intact(stored, file, offset).then_some(stored.len())
+}
+
 /// Checks and decompresses a block that was read at `offset` of the file with the number `file`.
 /// `None` if it is damaged, if its plain length is not `plain_bytes`, or if it needs the
 /// dictionary and that is lost.

@@ -17,14 +17,16 @@
 //!    from the last snapshot, which still names it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
+use synod_core::repair::is_damage;
 use synod_core::{Index, mutant};
 use synod_wal::Disk;
 
@@ -81,6 +83,8 @@ pub struct Files {
     first_number: u64,
     pub(crate) volume: Mutex<Volume>,
     next_number: AtomicU64,
+    /// See [`Files::rely_on_peers`].
+    pub(crate) has_peers: AtomicBool,
     /// Locked while segments that have left `known` are still on the disk.
     deleting: Mutex<()>,
     known: Mutex<Inventory>,
@@ -95,13 +99,16 @@ struct Queue {
     is_closed: bool,
 }
 
+/// The runs of a snapshot: the numbers of segments, each with the bytes of its runs.
+pub(crate) type NamedRuns = BTreeMap<u64, Vec<Range<u64>>>;
+
 /// The segments on the disk, and the snapshots that need them.
 #[derive(Default)]
 struct Inventory {
     /// Every segment on the disk, by number. The entry is `None` until this process opens the file.
     segments: BTreeMap<u64, Option<Arc<Segment>>>,
-    /// The segments that each snapshot names.
-    snapshots: BTreeMap<Index, BTreeSet<u64>>,
+    /// What each snapshot names.
+    snapshots: BTreeMap<Index, NamedRuns>,
     /// The snapshots that may be read although their files are gone; see [`Files::guard`].
     guarded: Vec<(Index, Weak<()>)>,
     /// The number of calls of [`Files::keep_for`], which shows whether one has raced with a sweep.
@@ -179,12 +186,20 @@ impl Files {
             first_number,
             volume: Mutex::default(),
             next_number: first_number.into(),
+            has_peers: false.into(),
             deleting: Mutex::default(),
             known: Mutex::new(Inventory {
                 segments: found.into_iter().map(|number| (number, None)).collect(),
                 ..Inventory::default()
             }),
         })
+    }
+
+    /// Lets a snapshot be opened although some of its segments are missing or truncated, because
+    /// peers can supply those values. The member would otherwise give up its whole state, which may
+    /// have the last copies of the peers' own damaged values.
+    pub fn rely_on_peers(&self) {
+        self.has_peers.store(true, Relaxed);
     }
 
     /// Whether snapshots name sealed runs.
@@ -203,10 +218,8 @@ impl Files {
     #[must_use]
     pub fn numbers(&self) -> Numbers {
         let file_bytes = self.known.lock().open_segments().map(|segment| segment.length()).sum();
-        let damaged_files =
-            self.known.lock().open_segments().filter(|segment| segment.is_damaged()).count();
         Numbers {
-            damaged_files,
+            damaged_files: self.damaged_segments().len(),
             file_bytes,
             cached_bytes: self.shared.cache.bytes() as u64,
             unsealed_bytes: self.unsealed_bytes(),
@@ -412,12 +425,46 @@ impl Files {
     }
 
     /// Opens a segment that a snapshot names.
-    pub(crate) fn segment(&self, number: u64) -> io::Result<Arc<Segment>> {
+    pub(crate) fn named_segment(&self, number: u64) -> io::Result<Arc<Segment>> {
+        match self.segment(number) {
+            Err(error) if is_damage(&error) && self.has_peers.load(Relaxed) => {
+                tracing::error!(%error, "a file of values is damaged; repairing it from the peers");
+                // The number of a missing file may be above all that the directory has.
+                self.next_number.fetch_max(number.saturating_add(1), Relaxed);
+                Ok(self.register(Segment::open_remains(&*self.disk, number, self.shared.clone())?))
+            }
+            opened => opened,
+        }
+    }
+
+    fn segment(&self, number: u64) -> io::Result<Arc<Segment>> {
         if let Some(Some(segment)) = self.known.lock().segments.get(&number) {
             return Ok(segment.clone());
         }
-        let segment = Arc::new(Segment::open(&*self.disk, number, self.shared.clone())?);
-        Ok(self.known.lock().segments.entry(number).or_default().get_or_insert(segment).clone())
+        Ok(self.register(Segment::open(&*self.disk, number, self.shared.clone())?))
+    }
+
+    /// Adds an opened segment to the inventory, unless another thread has done so meanwhile.
+    fn register(&self, segment: Segment) -> Arc<Segment> {
+        let mut known = self.known.lock();
+        known.segments.entry(segment.number).or_default().get_or_insert(Arc::new(segment)).clone()
+    }
+
+    /// The open segments that a snapshot names.
+    pub(crate) fn named_segments(&self) -> Vec<Arc<Segment>> {
+        let known = self.known.lock();
+        let is_named = |number| known.snapshots.values().any(|named| named.contains_key(&number));
+        known.open_segments().filter(|segment| is_named(segment.number)).cloned().collect()
+    }
+
+    /// The bytes of the runs that snapshots name in a segment.
+    pub(crate) fn named_runs(&self, number: u64) -> Vec<Range<u64>> {
+        let known = self.known.lock();
+        known.snapshots.values().filter_map(|named| named.get(&number)).flatten().cloned().collect()
+    }
+
+    pub(crate) fn damaged_segments(&self) -> Vec<Arc<Segment>> {
+        self.known.lock().open_segments().filter(|segment| segment.is_damaged()).cloned().collect()
     }
 
     /// Opens all segments, and syncs those of earlier processes, so that a received state can refer
@@ -445,10 +492,10 @@ impl Files {
         }
     }
 
-    /// Keeps these segments as long as the disk has a snapshot at `at`, complete or not.
-    pub(crate) fn keep_for(&self, at: Index, segments: impl IntoIterator<Item = u64>) {
+    /// Keeps the segments of these runs as long as the disk has a snapshot at `at`, complete or not.
+    pub(crate) fn keep_for(&self, at: Index, runs: NamedRuns) {
         let mut known = self.known.lock();
-        known.snapshots.entry(at).or_default().extend(segments);
+        known.snapshots.entry(at).or_default().extend(runs);
         known.announcements += 1;
     }
 
@@ -470,6 +517,10 @@ impl Files {
     /// # Errors
     /// If the disk cannot be listed, or a file cannot be deleted; the next start finds it again.
     pub fn sweep(&self) -> io::Result<usize> {
+        if !self.damaged_segments().is_empty() {
+            // A segment that may get more runs is never deleted.
+            self.stop_appending(Segment::is_damaged);
+        }
         let deleted = self.delete_unneeded(0)?;
         // The unused segments that remain are kept for a snapshot, so a newer one would free them.
         let stale = self.known.lock().unused_bytes();
@@ -487,7 +538,7 @@ impl Files {
     }
 
     /// The numbers of the segments that this process has created.
-    pub(crate) fn own_numbers(&self) -> std::ops::Range<u64> {
+    pub(crate) fn own_numbers(&self) -> Range<u64> {
         self.first_number..self.next_number.load(Relaxed)
     }
 
@@ -539,7 +590,7 @@ impl Files {
     /// from `known`. Returns their numbers, each with its length if the segment was open.
     fn close_unneeded(&self, known: &mut Inventory, first: u64) -> BTreeMap<u64, Option<u64>> {
         let Inventory { segments, snapshots, .. } = known;
-        let is_named = |number: &u64| snapshots.values().any(|named| named.contains(number));
+        let is_named = |number: &u64| snapshots.values().any(|named| named.contains_key(number));
         let unneeded =
             segments.extract_if(first.., |number, segment| is_unused(segment) && !is_named(number));
         let mut lengths = BTreeMap::new();

@@ -23,6 +23,7 @@ use crate::dictionary::Dictionary;
 
 /// The length of the magic and the format.
 pub(crate) const START_BYTES: usize = 12;
+pub(crate) const MAGIC: &[u8] = b"SYNODVAL";
 pub(crate) const FORMAT_1: &[u8; START_BYTES] = b"SYNODVAL\x01\0\0\0";
 pub(crate) const FORMAT_2: &[u8; START_BYTES] = b"SYNODVAL\x02\0\0\0";
 

@@ -12,8 +12,8 @@
 //! - [`Reader`]: reading, with or without waiting for the disk
 //! - `reclaim`: rewriting files that hold mostly compacted values; `table`: the list of runs in a
 //!   snapshot
-//! - `repair`: the scrub, and replacing the runs of damaged files; `scan`: finding blocks without a
-//!   table
+//! - `damage`: the scrub, and what damage means; `repair`: replacing the runs of damaged files;
+//!   `scan`: finding blocks without a table
 //! - `volume`, `space`: free space and the reserve; `reception`: the values of a peer's state
 //! - `block`, `header`, `dictionary`, `segment`: the format; `scratch`: nameless files for commands
 //!   that have no data directory
@@ -23,6 +23,7 @@
 
 mod block;
 mod cache;
+mod damage;
 mod dictionary;
 mod files;
 pub mod fuzzing;
@@ -47,7 +48,7 @@ pub use options::Options;
 pub use reader::{Place, Reader, Stored};
 pub use reception::Reception;
 pub use reclaim::{Pace, Reclaimed, Remainder};
-pub use repair::{DamagedRun, Rewritten};
+pub use repair::{DamagedRun, Extent, RepairSize, Rewritten};
 pub use scan::BlockIndex;
 pub use synod_wal::{Disk, RawFile};
 pub use table::Table;

@@ -21,6 +21,13 @@ synod_core::thread_mutants! {
     RepairDropsLog,
     /// A repair reports a value as missing that a compaction has removed meanwhile.
     RepairMissesCompacted,
+    /// The scrub leaves out what only a snapshot needs, so that damage there is found by no one
+    /// until the snapshot must be sent.
+    ScrubSkipsSnapshotFiles,
+    /// A batch is applied although it needs a damaged value, which costs the member its state.
+    BatchSkipsRepair,
+    /// A repair copies all damaged files whatever the room, and keeps the log until it succeeds.
+    RepairIgnoresRoom,
     /// Files that could not be rewritten right after a compaction stay as they are.
     ReclaimsOnce,
     /// The deletion of an empty file counts as freed space, so that failing snapshots follow each

@@ -33,6 +33,15 @@ pub enum Place {
     Missing(Rev),
 }
 
+impl Place {
+    /// Marks the value's file as damaged, because its block is intact but lacks the right value.
+    pub fn mark_as_damaged(&self) {
+        if let Place::Disk(stored) = self {
+            stored.segment.mark_as_damaged();
+        }
+    }
+}
+
 /// The location of a value in a segment. The segment is not deleted while a `Stored` refers to it.
 #[derive(Clone, Debug)]
 pub struct Stored {
@@ -119,6 +128,12 @@ impl Reader {
         Reader { logs_failures: false, uses_cache: false, ..Reader::passing() }
     }
 
+    /// A reader that logs no failure, for a read that is repeated until a repair has succeeded.
+    #[must_use]
+    pub fn quiet() -> Reader {
+        Reader { logs_failures: false, ..Reader::default() }
+    }
+
     /// Reads a value on a thread that must not wait. `None` if that needs the disk, if it needs
     /// more decompression than one request may do, or if the value is damaged or missing: call
     /// [`Reader::read`] on another thread then.
@@ -153,8 +168,10 @@ impl Reader {
     /// If its block cannot be read, or is damaged. The error names the file and the offset, and is
     /// logged.
     pub fn read(&mut self, place: &Place) -> io::Result<Bytes> {
-        let missing =
-            |rev: Rev| damaged(format!("the value of revision {} is in no file", rev.main));
+        let missing = |rev: Rev| {
+            place.mark_as_damaged();
+            damaged(format!("the value of revision {} is in no file", rev.main))
+        };
         let value = match place {
             Place::Memory(value) => Ok(value.clone()),
             Place::Missing(rev) => Err(missing(*rev)),

@@ -174,14 +174,16 @@ impl Values {
     }
 
     /// Takes over what was reclaimed in an earlier copy of this state; a result for any other state
-    /// is ignored. Dropping the result afterwards frees the old runs.
-    pub fn replace(&mut self, reclaimed: &Reclaimed) {
+    /// is ignored. Returns whether it was taken. Dropping the result afterwards frees the old runs.
+    pub fn replace(&mut self, reclaimed: &Reclaimed) -> bool {
         let Reclaimed { before, after, .. } = reclaimed;
         if let Some((first, later)) = self.runs.split_at_checked(before.len())
             && first.iter().zip(before).all(|(one, other)| Arc::ptr_eq(one, other))
         {
             self.set_runs([after, later].concat());
+            return true;
         }
+        false
     }
 }
 

@@ -1,42 +1,87 @@
-//! Finds damaged segments, and replaces their runs.
+//! Replaces the runs of [damaged](crate::damage) segments, within the room that the volume has.
 //!
-//! A segment (a file of values) is marked as damaged by a failed read, or by the *scrub*, which
-//! checks all files in the background. Each of its runs of blocks is then written again elsewhere,
-//! from the values that the caller could find. Values without a copy stay behind in runs called
-//! *remnants*, which keep the file from being deleted. A damaged file without remnants is deleted
-//! once no state and no snapshot needs it.
+//! The values of a run are written again elsewhere, from the copies that the caller could find.
+//! Values that are not written stay behind in runs called *remnants*, which keep the file from
+//! being deleted: values without a copy, and values for which there is no room yet. A damaged file
+//! without remnants is deleted once no state and no snapshot needs it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_core::Index;
-use synod_core::repair::LogNeed;
+use synod_core::mutant;
+use synod_wal::RawFile;
 
+use crate::block::{self, ENTRY_BYTES};
+use crate::damage::is_damaged;
+use crate::mutants::Mutant;
 use crate::run::{BlockRun, RunLocation};
-use crate::segment::{self, Segment, damaged, with_path};
+use crate::segment::{self, Segment};
 use crate::values::Values;
-use crate::{Files, Place, Rev, block};
+use crate::{Files, Place, Rev, header};
 
-/// Unfinished snapshots whose files of values are watched for damage; older ones have failed.
-const NOTED_SNAPSHOTS_MAX: usize = 8;
+/// A repair frees each damaged file before it copies the next. Only small files, up to this size
+/// together, share the snapshot that frees them.
+const UNFREED_BYTES_MAX: u64 = 32 << 20;
 
 /// A run in a damaged segment.
 #[derive(Debug)]
-pub struct DamagedRun(Arc<BlockRun>);
+pub struct DamagedRun {
+    run: Arc<BlockRun>,
+    /// The offsets of the blocks that [`Values::examine`] has found damaged.
+    lost_blocks: BTreeSet<u64>,
+}
 
 impl DamagedRun {
+    fn location(&self) -> &RunLocation {
+        self.run.sealed().expect("a damaged run is sealed")
+    }
+
     /// The bytes of the run's blocks before compression.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.0.bytes
+        self.run.bytes
     }
 
-    /// Whether the run has only values of which an earlier repair found no copy.
+    /// The number of the run's file, and its size in bytes.
+    #[must_use]
+    pub fn file(&self) -> (u64, u64) {
+        let segment = &self.location().segment;
+        (segment.number, segment.length())
+    }
+
+    /// Estimates the bytes on disk that some of the run's values take, from their lengths.
+    pub fn stored_bytes(&self, lengths: impl Iterator<Item = usize>) -> u64 {
+        let plain: u64 = lengths.map(|length| (ENTRY_BYTES + length) as u64).sum();
+        (self.location().bytes() * plain).div_ceil(self.run.bytes.max(1))
+    }
+
+    /// Whether an earlier repair has left the run in its file.
     #[must_use]
     pub fn is_remnant(&self) -> bool {
-        self.0.is_remnant
+        self.run.is_remnant
+    }
+
+    /// Whether the run's file needs an examination: a read has failed since the last call, or
+    /// [`DamagedRun::suspect_file`] was called.
+    #[must_use]
+    pub fn take_suspicion(&self) -> bool {
+        self.location().segment.take_suspicion()
+    }
+
+    /// Notes that the run's file still has values that cannot be read.
+    pub fn suspect_file(&self) {
+        self.location().segment.mark_as_damaged();
+    }
+
+    /// Whether [`Values::examine`] has found the block of this value damaged.
+    #[must_use]
+    pub fn has_lost(&self, rev: Rev) -> bool {
+        match self.run.find(rev) {
+            Some(Place::Disk(stored)) => self.lost_blocks.contains(&stored.offset),
+            _ => true,
+        }
     }
 }
 
@@ -47,39 +92,90 @@ pub struct Rewritten {
     new: Vec<Arc<BlockRun>>,
 }
 
-fn is_damaged(run: &BlockRun) -> bool {
-    run.sealed().is_some_and(|sealed| sealed.segment.is_damaged())
+/// What a repair would write of one file. All sizes are bytes on disk.
+#[derive(Clone, Copy, Debug)]
+pub struct RepairSize {
+    /// The values of the file that are still needed.
+    pub needed: u64,
+    /// Those of them that the file has lost, and of which a copy was found.
+    pub damaged: u64,
+    /// Whether the file could be deleted afterwards, because no value has to stay in it.
+    pub frees_file: bool,
+    /// The [`Values::unfreed_bytes`], with the files that this repair has emptied.
+    pub unfreed: u64,
+}
+
+/// How much of a damaged file a repair writes again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Extent {
+    /// Only the values of which no peer has a copy. The others wait for room.
+    LastCopies,
+    /// The values that the file has lost. The intact ones stay in it for now.
+    DamagedValues,
+    /// All values, so that the file can be deleted.
+    WholeFile,
+}
+
+impl Files {
+    /// Decides how much of a damaged file is written now. Copies that filled the volume would leave
+    /// no room for the snapshot that frees their originals.
+    #[must_use]
+    pub fn plan_repair(&self, size: RepairSize) -> Extent {
+        mutant!(RepairIgnoresRoom => return Extent::WholeFile);
+        let volume = self.measure();
+        let room = volume.rewritable_bytes();
+        let spare = room.saturating_sub(volume.reserve(&self.options));
+        // The reserve is sized for one file, and is only lent: it must come back with that file.
+        let is_first = size.unfreed == 0;
+        let whole_room = if is_first && size.frees_file { room } else { spare };
+        let is_its_turn = is_first || size.unfreed + size.needed <= UNFREED_BYTES_MAX;
+        if size.needed == 0 || (is_its_turn && size.needed <= whole_room) {
+            self.volume.lock().borrowed_bytes += size.needed;
+            Extent::WholeFile
+        } else if size.damaged <= spare.max(room / 4) {
+            // These copies free nothing, so they get only a part of the reserve.
+            Extent::DamagedValues
+        } else {
+            Extent::LastCopies
+        }
+    }
+
+    /// The offsets of a run's blocks that the next start could not read. Neither the member's own
+    /// handle nor the page cache counts, because both may outlast the data on the disk.
+    fn lost_blocks(&self, run: &RunLocation) -> BTreeSet<u64> {
+        let number = run.segment.number;
+        let name = segment::name(number);
+        let has_dictionary = || {
+            let mut raw = RawFile::open(&*self.disk, &name).ok()??;
+            header::read_dictionary(&mut raw, number).ok()?
+        };
+        let can_decompress = run.segment.dictionary.is_none() || has_dictionary().is_some();
+        let file = self.disk.open_uncached(&name).ok().filter(|_| can_decompress);
+        let read = |offset: u64, length: u64| {
+            let mut bytes = vec![0; length as usize];
+            file.as_ref()?.read_at(offset, &mut bytes).ok()?;
+            Some(bytes)
+        };
+        let whole = read(run.offset, run.bytes());
+        let mut lost = BTreeSet::new();
+        for (place, block) in run.blocks.iter().enumerate() {
+            let stored = run.stored(place, block.last);
+            let is_intact = |bytes: &[u8]| block::is_intact(bytes, number, stored.offset);
+            let start = (stored.offset - run.offset) as usize;
+            let is_kept = match &whole {
+                Some(bytes) => is_intact(&bytes[start..block.end as usize]),
+                // One unreadable sector fails the read of the whole run.
+                None => read(stored.offset, stored.bytes.into()).is_some_and(|it| is_intact(&it)),
+            };
+            if !is_kept {
+                lost.insert(stored.offset);
+            }
+        }
+        lost
+    }
 }
 
 impl Values {
-    /// Reads and checks the next segment after number `after` that is not yet marked as damaged. A
-    /// pass starts with `after` = 0. Returns the segment's number and the result; `None` at the end
-    /// of a pass. `pace` gets the size of each part that was read, may wait, and returns whether to
-    /// continue.
-    pub fn scrub(
-        &self,
-        after: u64,
-        pace: &mut dyn FnMut(usize) -> bool,
-    ) -> Option<(u64, io::Result<()>)> {
-        let sealed = || self.runs.iter().filter_map(|run| run.sealed());
-        let later = sealed()
-            .map(|run| &run.segment)
-            .filter(|segment| segment.number > after && !segment.is_damaged());
-        let segment = later.min_by_key(|segment| segment.number)?;
-        let runs = sealed().filter(|run| run.segment.number == segment.number);
-        let checked = check(self.files.as_ref()?, segment, runs, pace);
-        let checked =
-            checked.map_err(|error| with_path(&segment.path, &segment.note_read_failure(error)));
-        Some((segment.number, checked))
-    }
-
-    /// Whether a run is in a damaged segment.
-    #[must_use]
-    pub fn has_damage(&self) -> bool {
-        self.files.as_ref().is_some_and(|files| files.numbers().damaged_files > 0)
-            && self.runs.iter().any(|run| is_damaged(run))
-    }
-
     /// Begins a repair: returns the runs in damaged segments, and stops appending to those
     /// segments. Each run comes with the items of `versions` whose revisions it covers.
     pub fn damaged_runs<T>(
@@ -90,9 +186,11 @@ impl Values {
             // Otherwise the repair could write its copies into a damaged segment.
             files.stop_appending(Segment::is_damaged);
         }
-        let runs = self.runs.iter().enumerate().filter(|(_, run)| is_damaged(run));
-        let mut found: BTreeMap<_, _> =
-            runs.map(|(at, run)| (at, (DamagedRun(run.clone()), Vec::new()))).collect();
+        let mut found = BTreeMap::new();
+        for (at, run) in self.runs.iter().enumerate().filter(|(_, run)| is_damaged(run)) {
+            let run = DamagedRun { run: run.clone(), lost_blocks: BTreeSet::new() };
+            found.insert(at, (run, Vec::new()));
+        }
         for (rev, version) in versions {
             if let Some((_, versions)) = found.get_mut(&self.run_of(rev)) {
                 versions.push(version);
@@ -101,9 +199,14 @@ impl Values {
         found.into_values().collect()
     }
 
-    /// Writes the values of a damaged run that are still needed, for [`Values::swap`]. `values`
-    /// must list all of them, by ascending revision. `None` means that no copy was found: that
-    /// value stays in a remnant.
+    /// Reads a run from the disk, for [`DamagedRun::has_lost`].
+    pub fn examine(&self, run: &mut DamagedRun) {
+        let files = self.files.as_ref().expect("a run is in a file");
+        run.lost_blocks = files.lost_blocks(run.location());
+    }
+
+    /// Writes values of a damaged run, for [`Values::swap`]. `values` must list all that are still
+    /// needed, by ascending revision. A value that is `None` stays in a remnant.
     ///
     /// # Errors
     /// If they cannot be written.
@@ -113,28 +216,20 @@ impl Values {
         values: &[(Rev, Option<Bytes>)],
     ) -> io::Result<Rewritten> {
         let files = self.files.as_ref().expect("a run is in a file");
-        let DamagedRun(old) = run;
         assert!(
             values.is_sorted_by(|one, next| one.0 < next.0),
             "each value is written once, in order"
         );
         assert!(
-            values.last().is_none_or(|(rev, _)| *rev <= old.last),
+            values.last().is_none_or(|(rev, _)| *rev <= run.run.last),
             "the values are those of the run"
         );
-        let stored = |rev| match old.find(rev) {
-            Some(Place::Disk(stored)) => stored,
-            _ => unreachable!("a damaged run is sealed"),
-        };
-        // A stretch is either values that were found, which become new runs, or missing values of
-        // one block, which become a remnant. So revisions still ascend through the runs.
-        let block_if_missing =
-            |(rev, value): &(Rev, Option<Bytes>)| value.is_none().then(|| stored(*rev).offset);
+        // A stretch is either values that are written, which become new runs, or values that stay,
+        // which become a remnant. So revisions still ascend through the runs.
         let mut new = Vec::new();
-        for stretch in values.chunk_by(|one, next| block_if_missing(one) == block_if_missing(next))
-        {
+        for stretch in values.chunk_by(|one, next| one.1.is_some() == next.1.is_some()) {
             if let [.., (last, None)] = stretch {
-                new.push(Arc::new(BlockRun::remnant(stored(*last))));
+                new.push(Arc::new(BlockRun::remnant(run.location(), stretch[0].0..=*last)));
             } else {
                 let found =
                     stretch.iter().filter_map(|(rev, value)| Some(Ok((*rev, value.clone()?))));
@@ -145,44 +240,7 @@ impl Values {
             new.iter().all(|run| run.sealed().is_some()),
             "copies are durable before they replace a run"
         );
-        Ok(Rewritten { old, new })
-    }
-
-    /// Whether the log may hold the last copy of a damaged value, which a snapshot would discard.
-    #[must_use]
-    pub fn log_need(&self) -> LogNeed {
-        if !self.has_damage() {
-            return LogNeed::None;
-        }
-        // A repair has already searched the log for the values of a remnant.
-        let awaits_repair = self.runs.iter().any(|run| !run.is_remnant && is_damaged(run));
-        if awaits_repair { LogNeed::LastCopy } else { LogNeed::Precaution }
-    }
-
-    /// Records the segments in which the snapshot at `at` expects intact values, for
-    /// [`Values::refers_to_damage`].
-    pub(crate) fn note_reliance(&self, files: &Files, at: Index) {
-        let runs = self.runs.iter().filter(|run| !run.is_remnant).filter_map(|run| run.sealed());
-        let mut segments: Vec<_> = runs.map(|run| Arc::downgrade(&run.segment)).collect();
-        segments.dedup_by(|one, other| one.ptr_eq(other));
-        let mut relied_on = files.shared.relied_on.lock();
-        if relied_on.len() >= NOTED_SNAPSHOTS_MAX {
-            relied_on.pop_first();
-        }
-        relied_on.insert(at, segments);
-    }
-
-    /// Whether the snapshot that was just written at `at` names a damaged run from before its
-    /// repair. Ask only once for each snapshot: the call removes the record.
-    ///
-    /// Such a snapshot must not replace the log. Suppose that the state is frozen, and a run is
-    /// then found damaged and repaired from the log. The snapshot still names the damaged run, so
-    /// after a restart the repair would need the log again.
-    #[must_use]
-    pub fn refers_to_damage(&self, at: Index) -> bool {
-        let segments =
-            self.files.as_ref().and_then(|files| files.shared.relied_on.lock().remove(&at));
-        segments.iter().flatten().filter_map(Weak::upgrade).any(|segment| segment.is_damaged())
+        Ok(Rewritten { old: run.run, new })
     }
 
     /// Replaces a damaged run, if this state still has it.
@@ -192,40 +250,4 @@ impl Values {
             self.set_runs([&self.runs[..at], new, &self.runs[at + 1..]].concat());
         }
     }
-}
-
-/// Checks a segment's header, and the checksums of these runs in it. It opens the file by its name,
-/// because the member's own handle would still read a file that was deleted.
-fn check<'a>(
-    files: &Files,
-    segment: &Segment,
-    runs: impl Iterator<Item = &'a RunLocation>,
-    pace: &mut dyn FnMut(usize) -> bool,
-) -> io::Result<()> {
-    let file = files.disk.open_uncached(&segment::name(segment.number))?;
-    let header = segment.header();
-    let mut bytes = vec![0; header.len()];
-    file.read_at(0, &mut bytes)?;
-    if bytes != header {
-        return Err(damaged("its header is damaged"));
-    }
-    for run in runs {
-        bytes.resize(run.bytes() as usize, 0);
-        file.read_at(run.offset, &mut bytes)?;
-        let mut start = 0;
-        for end in run.blocks.iter().map(|block| block.end as usize) {
-            let offset = run.offset + start as u64;
-            if !block::is_intact(&bytes[start..end], segment.number, offset) {
-                return Err(damaged(format!(
-                    "the block at offset {offset} does not match its checksum"
-                )));
-            }
-            start = end;
-        }
-        let may_continue = pace(bytes.len());
-        if !may_continue {
-            break;
-        }
-    }
-    Ok(())
 }

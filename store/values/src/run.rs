@@ -3,6 +3,7 @@
 //! *Sealing* a run writes it to a segment file and syncs that. The live state and its frozen copies
 //! share their runs, so sealing frees the memory for all of them, and needs no lock of the store.
 
+use std::ops::{Range, RangeInclusive};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -23,8 +24,8 @@ pub(crate) struct BlockRun {
     pub(crate) last: Rev,
     /// The bytes of the run's blocks before compression.
     pub(crate) bytes: u64,
-    /// Whether a repair has left the run in a damaged segment, for values of which it found no
-    /// copy.
+    /// Whether a repair has left the run in a damaged segment. The log then has no copy of its
+    /// values that is still needed.
     pub(crate) is_remnant: bool,
     /// The uncompressed blocks. Emptied once `sealed` is set.
     plain: Mutex<Vec<PlainBlock>>,
@@ -76,12 +77,21 @@ impl BlockRun {
         BlockRun { last, bytes, is_remnant: false, plain: Mutex::default(), sealed: sealed.into() }
     }
 
-    /// A run for the missing values of one damaged block, the last of which is `stored`.
-    pub(crate) fn remnant(stored: Stored) -> BlockRun {
-        let Stored { segment, offset, bytes, plain_bytes, rev } = stored;
-        assert!(segment.is_damaged(), "only a damaged segment lacks values");
-        let blocks = [Block { last: rev, end: bytes, plain_bytes }].into();
-        BlockRun { is_remnant: true, ..BlockRun::on_disk(RunLocation { segment, offset, blocks }) }
+    /// The part of a damaged run that has the values of these revisions.
+    pub(crate) fn remnant(run: &RunLocation, revs: RangeInclusive<Rev>) -> BlockRun {
+        assert!(run.segment.is_damaged(), "only a damaged segment has remnants");
+        let first = block_of(&run.blocks, *revs.start());
+        let last = block_of(&run.blocks, *revs.end());
+        let offset = run.stored(first, *revs.start()).offset;
+        let skipped = (offset - run.offset) as u32;
+        let shift = |block: &Block| Block {
+            last: block.last.min(*revs.end()),
+            end: block.end - skipped,
+            plain_bytes: block.plain_bytes,
+        };
+        let blocks = run.blocks[first..=last].iter().map(shift).collect();
+        let location = RunLocation { segment: run.segment.clone(), offset, blocks };
+        BlockRun { is_remnant: true, ..BlockRun::on_disk(location) }
     }
 
     pub(crate) fn sealed(&self) -> Option<&RunLocation> {
@@ -134,6 +144,11 @@ impl RunLocation {
     /// The bytes that the run takes on disk.
     pub(crate) fn bytes(&self) -> u64 {
         self.blocks.last().map_or(0, |block| block.end.into())
+    }
+
+    /// The run's bytes in its segment.
+    pub(crate) fn range(&self) -> Range<u64> {
+        self.offset..self.offset + self.bytes()
     }
 
     /// The location of the value of `rev`, which must be in `blocks[number]`.

@@ -48,6 +48,8 @@ pub(crate) struct Segment {
     pub(crate) length: AtomicU64,
     /// Set when a read finds damage, and never cleared: a repair moves the values elsewhere.
     is_damaged: AtomicBool,
+    /// Set with `is_damaged`, and cleared when a repair begins to examine the file.
+    is_suspect: AtomicBool,
     pub(crate) shared: Arc<Shared>,
 }
 
@@ -61,39 +63,81 @@ impl Segment {
     ) -> io::Result<Segment> {
         let path = disk.path(&name(number));
         let file = disk.create(&name(number)).map_err(|error| with_path(&path, &error))?;
-        Ok(Segment {
+        Ok(Segment::new(number, path, file, dictionary, 0, shared))
+    }
+
+    fn new(
+        number: u64,
+        path: String,
+        file: Box<dyn DiskFile>,
+        dictionary: Option<Dictionary>,
+        length: u64,
+        shared: Arc<Shared>,
+    ) -> Segment {
+        Segment {
             number,
             path,
             file,
             dictionary,
-            length: AtomicU64::new(0),
+            length: length.into(),
             is_damaged: false.into(),
+            is_suspect: false.into(),
             shared,
-        })
+        }
     }
 
     /// Opens the segment of an earlier process. One intact copy of the dictionary is enough: the
-    /// scrub finds damage in the other.
+    /// scrub finds damage in the rest of the header.
     pub(crate) fn open(disk: &dyn Disk, number: u64, shared: Arc<Shared>) -> io::Result<Segment> {
         let path = disk.path(&name(number));
         let open = || {
             let file = disk.open(&name(number))?;
             let mut start = [0; header::START_BYTES];
-            file.read_at(0, &mut start)?;
+            match file.read_at(0, &mut start) {
+                Err(error) if synod_wal::is_media_error(&error) => start.fill(0),
+                read => read?,
+            }
+            let find_dictionary = || match RawFile::open(disk, &name(number))? {
+                Some(mut raw) => header::read_dictionary(&mut raw, number),
+                None => Ok(None),
+            };
             let dictionary = match &start {
                 header::FORMAT_1 => None,
                 header::FORMAT_2 => {
                     let lost = || damaged("both copies of its dictionary are damaged");
-                    let mut raw = RawFile::open(disk, &name(number))?.ok_or_else(lost)?;
-                    Some(header::read_dictionary(&mut raw, number)?.ok_or_else(lost)?)
+                    Some(find_dictionary()?.ok_or_else(lost)?)
                 }
-                _ => return Err(damaged("it is damaged, or was written by a newer release")),
+                _ if start.starts_with(header::MAGIC) => {
+                    return Err(damaged("it is damaged, or was written by a newer release"));
+                }
+                // The format is lost. A wrong guess gives no wrong value, because each block has a
+                // checksum, and says whether it needs a dictionary.
+                _ => find_dictionary()?,
             };
-            Ok((file.length()?.into(), file, dictionary))
+            Ok((file.length()?, file, dictionary))
         };
         let (length, file, dictionary) =
             open().map_err(|error| with_path(&path, &media_error_as_damage(error)))?;
-        Ok(Segment { number, path, file, dictionary, length, is_damaged: false.into(), shared })
+        Ok(Segment::new(number, path, file, dictionary, length, shared))
+    }
+
+    /// Opens whatever is left of a segment that [`Segment::open`] has refused as damaged. An empty
+    /// file stands in for a missing one.
+    pub(crate) fn open_remains(
+        disk: &dyn Disk,
+        number: u64,
+        shared: Arc<Shared>,
+    ) -> io::Result<Segment> {
+        let path = disk.path(&name(number));
+        let file = match disk.open(&name(number)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => disk.create(&name(number)),
+            opened => opened,
+        };
+        let file = file.map_err(|error| with_path(&path, &error))?;
+        let length = file.length().map_err(|error| with_path(&path, &error))?;
+        let segment = Segment::new(number, path, file, None, length, shared);
+        segment.mark_as_damaged();
+        Ok(segment)
     }
 
     /// The bytes with which the file begins, unless it is empty or damaged.
@@ -108,8 +152,20 @@ impl Segment {
     /// Marks the segment for a repair, if this failure of a read is the file's fault.
     pub(crate) fn note_read_failure(&self, error: io::Error) -> io::Error {
         let error = media_error_as_damage(error);
-        self.is_damaged.fetch_or(synod_core::repair::is_damage(&error), Relaxed);
+        if synod_core::repair::is_damage(&error) {
+            self.mark_as_damaged();
+        }
         error
+    }
+
+    pub(crate) fn mark_as_damaged(&self) {
+        self.is_suspect.store(true, Relaxed);
+        self.is_damaged.store(true, Relaxed);
+    }
+
+    /// Whether damage was found since the last call.
+    pub(crate) fn take_suspicion(&self) -> bool {
+        self.is_suspect.swap(false, Relaxed)
     }
 
     pub(crate) fn length(&self) -> u64 {

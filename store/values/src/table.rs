@@ -9,16 +9,18 @@
 //! Numbers are varints, and parentheses mark a repeated element. A block stores the main revision
 //! of its last value as the difference from the previous block's. The input is not trusted.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::{Bytes, BytesMut};
 use synod_core::Index;
 use synod_core::wire::{Reader, put_u64};
 
 use crate::Rev;
-use crate::files::Files;
+use crate::files::{Files, NamedRuns};
 use crate::run::{Block, BlockRun, RunLocation};
 use crate::segment::{Segment, damaged, with_path};
 use crate::values::Values;
@@ -40,8 +42,12 @@ impl Values {
         let files = self.files.as_ref().filter(|files| files.are_linked())?;
         let runs: Vec<&RunLocation> =
             self.sealed_runs().iter().filter_map(|run| run.sealed()).collect();
-        let segments: BTreeSet<u64> = runs.iter().map(|run| run.segment.number).collect();
-        files.keep_for(at, segments.iter().copied());
+        let mut named = NamedRuns::new();
+        for run in &runs {
+            named.entry(run.segment.number).or_default().push(run.range());
+        }
+        let segments: Vec<u64> = named.keys().copied().collect();
+        files.keep_for(at, named);
         self.note_reliance(files, at);
 
         let mut out = BytesMut::new();
@@ -80,25 +86,36 @@ impl Table {
     /// # Errors
     /// If the table is malformed.
     pub fn announce(&self, at: Index, files: &Files) -> io::Result<()> {
-        files.keep_for(at, read_segments(&mut Reader::new(self.0.clone()))?);
+        let mut from = Reader::new(self.0.clone());
+        let mut named: NamedRuns =
+            read_segments(&mut from)?.into_iter().map(|number| (number, Vec::new())).collect();
+        let mut last = Rev::default();
+        for _ in 0..read_u64(&mut from)? {
+            let runs = named.get_mut(&read_u64(&mut from)?).ok_or_else(malformed)?;
+            runs.push(read_run(&mut from, &mut last)?.0);
+        }
+        files.keep_for(at, named);
         Ok(())
     }
 
     /// Opens the runs; also returns the last revision in them.
     ///
     /// # Errors
-    /// If the table is malformed, or a segment is missing or too short.
+    /// If the table is malformed, or a segment is missing or too short and the files
+    /// [rely on no peers](Files::rely_on_peers).
     pub fn open(&self, files: &Arc<Files>) -> io::Result<(Values, Rev)> {
         let mut from = Reader::new(self.0.clone());
         let mut segments = BTreeMap::new();
         for number in read_segments(&mut from)? {
-            segments.insert(number, files.segment(number)?);
+            segments.insert(number, files.named_segment(number)?);
         }
         let mut runs = Vec::new();
         let mut last = Rev::default();
         for _ in 0..read_u64(&mut from)? {
             let segment = segments.get(&read_u64(&mut from)?).ok_or_else(malformed)?;
-            let location = read_run(&mut from, segment, &mut last)?;
+            let (bytes, blocks) = read_run(&mut from, &mut last)?;
+            check_length(files, segment, bytes.end)?;
+            let location = RunLocation { segment: segment.clone(), offset: bytes.start, blocks };
             runs.push(Arc::new(BlockRun::on_disk(location)));
         }
         let mut values = Values::new(Some(files.clone()));
@@ -123,9 +140,10 @@ fn read_segments(from: &mut Reader) -> io::Result<Vec<u64>> {
     (0..read_u64(from)?).map(|_| read_u64(from)).collect()
 }
 
-/// Reads a run whose revisions follow `last`, and advances `last`. It checks everything that a run
-/// asserts, so that a damaged table causes an error and not a panic.
-fn read_run(from: &mut Reader, segment: &Arc<Segment>, last: &mut Rev) -> io::Result<RunLocation> {
+/// Reads a run whose revisions follow `last`, and advances `last`. Returns the run's bytes in its
+/// segment, and its blocks. It checks everything that a run asserts of them, so that a damaged table
+/// causes an error and not a panic.
+fn read_run(from: &mut Reader, last: &mut Rev) -> io::Result<(Range<u64>, Box<[Block]>)> {
     let offset = read_u64(from)?;
     let mut blocks = Vec::new();
     let mut end = 0u32;
@@ -143,12 +161,24 @@ fn read_run(from: &mut Reader, segment: &Arc<Segment>, last: &mut Rev) -> io::Re
         return Err(malformed());
     }
     let needed = offset.checked_add(end.into()).ok_or_else(malformed)?;
-    if segment.length() < needed {
-        let what = format!(
-            "it was truncated to {} bytes; the snapshot needs at least {needed}",
-            segment.length()
-        );
-        return Err(with_path(&segment.path, &damaged(what)));
+    Ok((offset..needed, blocks.into()))
+}
+
+/// Checks that a segment has `needed` bytes. If peers can supply the rest, it is only marked.
+fn check_length(files: &Files, segment: &Segment, needed: u64) -> io::Result<()> {
+    let length = segment.length();
+    if length >= needed {
+        return Ok(());
     }
-    Ok(RunLocation { segment: segment.clone(), offset, blocks: blocks.into() })
+    let what = format!("it was truncated to {length} bytes; the snapshot needs at least {needed}");
+    let error = with_path(&segment.path, &damaged(what));
+    if !files.has_peers.load(Relaxed) {
+        return Err(error);
+    }
+    if !segment.is_damaged() {
+        tracing::error!(%error, "a file of values is damaged; repairing it from the peers");
+    }
+    segment.mark_as_damaged();
+    segment.length.store(needed, Relaxed);
+    Ok(())
 }

@@ -27,7 +27,7 @@ impl<M: Machine> Replica<M> {
             self.limits.applies_max
         };
         while budget > 0 {
-            let is_ready = self.prefetch_next(now, world);
+            let is_ready = self.prefetch_next(now, world)?;
             if !is_ready {
                 break;
             }

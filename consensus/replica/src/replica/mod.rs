@@ -4,6 +4,7 @@
 //! kind, until [`Replica::flush`] passes them to the world. So many inputs share one disk write.
 
 mod applying;
+mod bypass;
 mod limits;
 mod pair;
 mod prefetch;
@@ -268,10 +269,11 @@ impl<M: Machine> Replica<M> {
         if let Some(repairing) = &self.repairing {
             return [repairing.round_at, self.snapshots.deadline()].into_iter().flatten().min();
         }
+        let read_at = self.prefetch.as_ref().and_then(Prefetch::deadline);
         if self.is_paused {
-            return self.snapshots.deadline();
+            return [self.snapshots.deadline(), read_at].into_iter().flatten().min();
         }
-        [self.protocol.deadline(), self.snapshots.deadline(), self.opener.deadline()]
+        [self.protocol.deadline(), self.snapshots.deadline(), self.opener.deadline(), read_at]
             .into_iter()
             .flatten()
             .min()
@@ -285,15 +287,15 @@ impl<M: Machine> Replica<M> {
 
     /// Whether so much waits for the disk that the replica accepts nothing new.
     pub fn is_saturated(&self) -> bool {
-        let queued = self.prefetch.as_ref().map_or(0, |prefetch| prefetch.queued_bytes);
         // The peers can decide without this member. If its disk hangs, its queue would grow until
         // memory runs out.
-        let is_queue_full = self.unsynced.bytes() + queued > self.limits.unsynced_bytes_max;
+        let is_queue_full = self.unsynced.bytes() > self.limits.unsynced_bytes_max;
         mutant!(QueuesForTheDisk => let is_queue_full = false);
+        let room = self.limits.unsynced_bytes_max.saturating_sub(self.unsynced.bytes());
         is_queue_full
             || self.unsynced.is_overflowing
             || self.machine.is_saturated()
-            || self.prefetch.as_ref().is_some_and(|prefetch| prefetch.is_overdue)
+            || self.prefetch.as_ref().is_some_and(|prefetch| prefetch.is_saturated(room))
     }
 
     /// Counts memory that stays in use until everything written so far is durable.
@@ -563,10 +565,14 @@ impl<M: Machine> Replica<M> {
         for (to, packet) in self.snapshots.packets.drain(..) {
             world.io().send(to, packet);
         }
+        let mut has_met_damage = false;
         let failed = self.snapshots.transfers.pump(now, |effect| {
-            self.snapshots.is_damaged |= effect.is_damage();
+            has_met_damage |= effect.is_damage();
             effect.pass_to(world.io());
         });
+        if has_met_damage {
+            self.snapshots.note_damage();
+        }
         for (peer, outcome) in self.snapshots.transfers.outcomes.drain(..) {
             if let Some(tuning) = self.machine.tuning() {
                 tuning.snapshot_sent(peer, outcome);

@@ -392,6 +392,13 @@ impl<M: Machine> Replica<M> {
         }
     }
 
+    /// Whether the log in memory has the entry with which a peer's snapshot ends.
+    pub(super) fn has_in_log(&self, base: &Base) -> bool {
+        let Some(protocol) = self.protocol_type.repair else { return false };
+        let outline = self.repair_source(&protocol, self.id).inventory.outline;
+        outline.epoch_at(base.at) == Some(base.epoch)
+    }
+
     /// Collects what this replica can give to `peer`. A replica that is damaged itself answers too:
     /// it may have the only intact copy of an entry.
     fn repair_source(&self, protocol: &AnyRepairable, peer: NodeId) -> RepairSource {

@@ -54,7 +54,9 @@ pub(super) struct Snapshots {
     /// The last snapshot that was taken of the machine's own state, and not of a merged one.
     frozen: Option<Index>,
     /// Whether a transfer has found a snapshot damaged.
-    pub(super) is_damaged: bool,
+    is_damaged: bool,
+    /// Whether that snapshot is still the newest one.
+    is_newest_damaged: bool,
     /// The last write failed, and the next attempt is not scheduled yet.
     write_failed: bool,
     /// When a snapshot that could not be written is tried again.
@@ -101,6 +103,7 @@ impl Snapshots {
             writing: None,
             frozen: None,
             is_damaged: false,
+            is_newest_damaged: false,
             write_failed: false,
             write_again_at: None,
             is_wanted: false,
@@ -136,6 +139,18 @@ impl Snapshots {
         self.growth.restart(snapshot.at);
         self.growth.measured(snapshot.bytes);
         self.newest = Some(snapshot);
+        self.is_newest_damaged = false;
+    }
+
+    /// A transfer could not read its snapshot, or a file that the snapshot names.
+    pub(super) fn note_damage(&mut self) {
+        self.is_damaged = true;
+        self.is_newest_damaged = true;
+    }
+
+    /// Whether a peer is sending a snapshot, or the disk is still storing it.
+    pub(super) fn is_receiving(&self, now: Time) -> bool {
+        self.unstaged > 0 || self.incoming.is_alive(now)
     }
 
     /// Whether no snapshot is being written, and none waits for its checkpoint to be passed to the
@@ -297,8 +312,15 @@ impl<M: Machine> Replica<M> {
     pub fn saved(&mut self, now: Time, snapshot: SnapshotRef) {
         self.snapshots.writing = None;
         self.snapshots.write_again_at = None;
-        if self.snapshots.newest.as_ref().is_some_and(|newest| newest.at >= snapshot.at) {
-            return; // A peer's newer snapshot was installed meanwhile.
+        self.snapshots.is_newest_damaged = false;
+        if let Some(newest) = &mut self.snapshots.newest
+            && newest.at >= snapshot.at
+        {
+            // A damaged snapshot was saved again, or a peer's snapshot was installed meanwhile.
+            if newest.at == snapshot.at {
+                *newest = snapshot;
+            }
+            return;
         }
         if self.snapshots.frozen == Some(snapshot.at)
             && self.machine.tuning().is_some_and(|tuning| tuning.refers_to_damage(snapshot.at))
@@ -353,6 +375,7 @@ impl<M: Machine> Replica<M> {
         });
         self.snapshots.received.push((snapshot.at, Arc::downgrade(&snapshot.source)));
         if let Some(message) = self.snapshots.incoming.finish(from, transfer) {
+            self.offer_bypass(&message, &snapshot);
             self.step(now, Input::Installed { from, message, snapshot });
         }
     }
@@ -466,6 +489,7 @@ impl<M: Machine> Replica<M> {
         }
         if self.snapshots.newest.as_ref().is_some_and(|newest| newest.at >= at) {
             self.snapshots.write_again_at = None;
+            self.save_damaged_snapshot_again(world);
             return;
         }
         if self.snapshots.writing.is_some() || at == Index::ZERO {
@@ -503,6 +527,22 @@ impl<M: Machine> Replica<M> {
             Some(undo_log) => undo_log.forget_before(at),
         };
         self.save(at, frozen, now, world);
+    }
+
+    /// Replaces a damaged snapshot by one at the same position. A later position may need a quorum,
+    /// and the quorum may need the peer that waits for this snapshot.
+    fn save_damaged_snapshot_again<W: World<M>>(&mut self, world: &mut W) {
+        if !self.snapshots.is_newest_damaged || self.protocol_type.repair.is_none() {
+            return;
+        }
+        let at = self.applied;
+        let has_its_state = self.has_applied_all() && self.snapshot().is_some_and(|it| it.at == at);
+        let log_need = self.machine.tuning().map_or(LogNeed::None, |tuning| tuning.log_need());
+        if has_its_state && self.snapshots.is_idle() && log_need != LogNeed::LastCopy {
+            self.snapshots.is_newest_damaged = false;
+            self.snapshots.writing = Some(at);
+            world.io().save(at, self.machine.freeze());
+        }
     }
 
     /// Starts the snapshot that the protocol has requested last, once no other is being written.

@@ -1,5 +1,5 @@
-//! One pass over the damaged runs of a frozen state, a group at a time. Most of its steps wait for
-//! the disk.
+//! One pass over the damaged files of a frozen state, one file at a time. Most of its steps wait
+//! for the disk.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_core::{NodeId, mutant};
-use synod_values::{DamagedRun, Reader, Rewritten};
+use synod_values::{DamagedRun, Extent, Reader, RepairSize, Rewritten};
 
 use super::message::{ValueId, value_id};
 use crate::arena::{RecordRef, Rev};
 use crate::copier::Copier;
+use crate::error::OpError;
 use crate::mutants::Mutant;
 use crate::search::Search;
 use crate::view::View;
@@ -35,11 +36,20 @@ pub struct RepairReport {
     pub named: Vec<(Bytes, i64)>,
     /// The peers that did not answer.
     pub silent: Vec<NodeId>,
+    /// Whether a file was left as it is, or in part, because the volume has no room for its values.
+    pub lacks_room: bool,
     /// Why the attempt ended early.
     pub failure: Option<io::Error>,
 }
 
 impl RepairReport {
+    fn add_missing(&mut self, key: &[u8], revision: i64) {
+        self.missing += 1;
+        if self.named.len() < NAMED_VALUES_MAX {
+            self.named.push((Bytes::copy_from_slice(key), revision));
+        }
+    }
+
     /// Removes from the report the named values that a compaction has removed, perhaps during the
     /// attempt. No client can read them any more, so they are no loss.
     pub(super) fn forget_compacted(&mut self, view: &View) {
@@ -61,26 +71,53 @@ fn is_compacted(view: &View, key: &[u8], revision: i64) -> bool {
     kept.is_none_or(|at| view.arena.main(at) != revision)
 }
 
-/// An attempt to move all values of the damaged runs to new files. A *run* is a sequence of values
-/// in one file. For each group of runs, the attempt [reads](Attempt::read_group) what it can,
-/// [accepts](Attempt::accept) copies from peers, and [writes](Attempt::finish_group) the result.
-///
-/// Invariant: each version of `group` is either in `missing` or in `found`, with a value that
-/// matches its checksum.
+/// A damaged run, and the versions whose values it holds, by ascending revision.
+type RunVersions = (DamagedRun, Vec<RecordRef>);
+
+/// What an attempt has left to do for one damaged file.
+#[derive(Debug, Default)]
+struct DamagedFile {
+    /// The runs for later groups.
+    runs: VecDeque<RunVersions>,
+    /// Whether the file may have damage that no attempt has repaired. Otherwise its values only
+    /// wait for their turn to move. `None` before its first group.
+    is_suspect: Option<bool>,
+    /// Whether a value of an earlier group stays in the file.
+    is_pinned: bool,
+}
+
+/// A value that its file has lost.
+#[derive(Debug)]
+struct DamagedValue {
+    at: RecordRef,
+    /// A copy that matches the version's checksum.
+    copy: Option<Bytes>,
+    /// Whether a peer has supplied the copy. Any other copy may be the last one.
+    is_on_peer: bool,
+}
+
+/// An attempt to repair all damaged files. A *group* is the runs of one file, or as many of them as
+/// fit into memory. For each group, the attempt [examines](Attempt::read_group) what is lost,
+/// [accepts](Attempt::accept) copies from peers, and [writes](Attempt::finish_group) as much as the
+/// volume has room for.
 #[derive(Debug)]
 pub(super) struct Attempt {
     view: Arc<View>,
-    /// Counts the attempts at the same damage, from 1.
+    /// Counts the attempts since one has last changed anything, from 1.
     number: u64,
-    /// The damaged runs for later groups; `None` until the first group is read.
-    waiting: Option<VecDeque<(DamagedRun, Vec<RecordRef>)>>,
-    /// The runs that are being repaired, each with the versions whose values it holds.
-    group: Vec<(DamagedRun, Vec<RecordRef>)>,
-    missing: BTreeMap<ValueId, RecordRef>,
-    found: BTreeMap<Rev, Bytes>,
+    /// The files that are not finished, with the file of `group` first; `None` until the first
+    /// group is read.
+    files: Option<VecDeque<DamagedFile>>,
+    group: Vec<RunVersions>,
+    /// The values that the runs of `group` have lost.
+    damaged: BTreeMap<ValueId, DamagedValue>,
+    /// See [`RepairSize::unfreed`].
+    unfreed_bytes: u64,
     /// The new runs of the last group, until the store takes them.
     pub(super) rewritten: Vec<Rewritten>,
-    /// Whether a value was found in the cache, where a restart would not find it again.
+    /// The values of the last group that are still damaged, with the copies that were not written.
+    pub(super) unrepaired: Vec<(Rev, Option<Bytes>)>,
+    /// Whether a value was found only in memory, where a restart would not find it again.
     pub(super) has_used_cache: bool,
     pub(super) report: RepairReport,
 }
@@ -88,96 +125,126 @@ pub(super) struct Attempt {
 impl Attempt {
     pub(super) fn new(view: View, number: u64) -> Attempt {
         Attempt {
+            unfreed_bytes: view.arena.values.unfreed_bytes(),
             view: Arc::new(view),
             number,
-            waiting: None,
+            files: None,
             group: Vec::new(),
-            missing: BTreeMap::new(),
-            found: BTreeMap::new(),
+            damaged: BTreeMap::new(),
             rewritten: Vec::new(),
+            unrepaired: Vec::new(),
             has_used_cache: false,
             report: RepairReport::default(),
         }
     }
 
     pub(super) fn is_over(&self) -> bool {
-        self.report.failure.is_some() || self.waiting.as_ref().is_some_and(VecDeque::is_empty)
+        self.report.failure.is_some() || self.files.as_ref().is_some_and(VecDeque::is_empty)
     }
 
-    /// Begins the next group, with the values that the damaged files or the cache still give.
+    /// Begins the next group, and finds out which of its values are lost.
     pub(super) fn read_group(&mut self) {
         assert!(self.group.is_empty() && self.rewritten.is_empty(), "the previous group is done");
         let arena = &self.view.arena;
-        let stubs = || self.view.stubs().map(|(at, record)| (record.rev(), at));
-        let waiting = self.waiting.get_or_insert_with(|| arena.values.damaged_runs(stubs()).into());
+        let files = self.files.get_or_insert_with(|| damaged_files(&self.view));
+        let Some(DamagedFile { runs, is_suspect, .. }) = files.front_mut() else { return };
+        let is_suspect = *is_suspect.get_or_insert_with(|| {
+            runs[0].0.take_suspicion() || runs.iter().any(|(run, _)| !run.is_remnant())
+        });
         let mut bytes = 0;
-        let mut from_disk = Copier::waiting(Reader::salvaging());
         while bytes < GROUP_BYTES_MAX
-            && let Some((run, mut versions)) = waiting.pop_front()
+            && let Some((run, versions)) = runs.pop_front()
         {
-            versions.sort_by_cached_key(|at| arena.record(*at).rev());
-            for at in &versions {
-                let record = arena.record(*at);
-                let place = arena.values.find(record.rev());
-                if let Some(value) = from_disk.value(&record, &place) {
-                    self.found.insert(record.rev(), value);
-                } else if let Some(cached) = Copier::default().value(&record, &place) {
-                    self.has_used_cache = true;
-                    self.found.insert(record.rev(), cached);
-                } else {
-                    self.missing.insert(value_id(record.rev()), *at);
-                }
-            }
             bytes += run.bytes();
             self.group.push((run, versions));
         }
+        if !is_suspect {
+            return;
+        }
+        let mut from_file = Copier::waiting(Reader::salvaging());
+        for (run, versions) in &mut self.group {
+            arena.values.examine(run);
+            for at in versions {
+                let record = arena.record(*at);
+                let place = arena.values.find(record.rev());
+                let read = from_file.value(&record, &place);
+                if read.is_some() && !run.has_lost(record.rev()) {
+                    continue;
+                }
+                // An open file or a cache may still have what the disk has lost.
+                let copy = read.or_else(|| Copier::default().value(&record, &place));
+                self.has_used_cache |= copy.is_some();
+                let value = DamagedValue { at: *at, copy, is_on_peer: false };
+                self.damaged.insert(value_id(record.rev()), value);
+            }
+        }
     }
 
-    /// The revisions of the next missing values above `after`, for one request to a peer.
+    /// The revisions of the next values above `after` that no peer has supplied, for one request.
     pub(super) fn wanted_after(&self, after: ValueId) -> Vec<ValueId> {
-        let later = self.missing.range((Bound::Excluded(after), Bound::Unbounded));
-        later.map(|(id, _)| *id).take(REQUESTED_VALUES_MAX).collect()
+        let later = self.damaged.range((Bound::Excluded(after), Bound::Unbounded));
+        let wanted = later.filter(|(_, value)| !value.is_on_peer);
+        wanted.map(|(id, _)| *id).take(REQUESTED_VALUES_MAX).collect()
     }
 
-    /// Takes a copy if its value is missing and it matches the checksum. Returns whether it was
-    /// taken.
-    pub(super) fn accept(&mut self, id: ValueId, value: &[u8]) -> bool {
-        let Some(at) = self.missing.get(&id) else { return false };
-        let record = self.view.arena.record(*at);
-        if !record.has_value(value) {
+    /// Takes a peer's copy if it is wanted and matches the checksum. Returns whether it was taken.
+    pub(super) fn accept(&mut self, id: ValueId, copy: &[u8]) -> bool {
+        let Some(value) = self.damaged.get_mut(&id) else { return false };
+        if value.is_on_peer || !self.view.arena.record(value.at).has_value(copy) {
             return false;
         }
-        let earlier = self.found.insert(record.rev(), Bytes::copy_from_slice(value));
-        assert!(earlier.is_none(), "a value is either missing or found");
-        self.missing.remove(&id);
+        value.copy = Some(Bytes::copy_from_slice(copy));
+        value.is_on_peer = true;
         true
     }
 
-    /// Looks for the rest of the group in this member's other files, and writes all that was found.
+    /// Looks for the rest of the group in this member's other files, and writes what fits.
     pub(super) fn finish_group(&mut self) {
-        self.report.failure = self.search().and_then(|()| self.write()).err();
+        let Some(mut file) = self.files.as_mut().and_then(VecDeque::pop_front) else { return };
+        self.report.failure = self.search().and_then(|()| self.write(&mut file)).err();
+        for (_, value) in std::mem::take(&mut self.damaged) {
+            // After a failure, a value without a copy may not have been searched for.
+            if value.copy.is_some() || self.report.failure.is_none() {
+                self.unrepaired.push((self.view.arena.record(value.at).rev(), value.copy));
+            }
+        }
+        if !file.runs.is_empty() {
+            self.files.get_or_insert_default().push_front(file);
+        }
+    }
+
+    fn missing(&self) -> impl Iterator<Item = &DamagedValue> + Clone {
+        self.damaged.values().filter(|value| value.copy.is_none())
     }
 
     /// Looks for the missing values in this member's other files of values, in their keys' other
     /// versions, and in its log and snapshots.
     fn search(&mut self) -> io::Result<()> {
+        // Whatever happens next, the next attempt must not take the file for examined.
+        if !self.damaged.is_empty() {
+            self.group[0].0.suspect_file();
+        }
         mutant!(RepairSkipsOwnFiles => return Ok(()));
-        if self.missing.is_empty() {
+        if self.missing().next().is_none() {
             return Ok(());
         }
         let view = self.view.clone();
         let View { arena, index, .. } = &*view;
-        arena.values.scan_spare_files(|rev, value| {
-            self.accept(value_id(rev), value);
+        arena.values.scan_spare_files(|rev, copy| {
+            if let Some(value) = self.damaged.get_mut(&value_id(rev))
+                && value.copy.is_none()
+                && arena.record(value.at).has_value(copy)
+            {
+                value.copy = Some(Bytes::copy_from_slice(copy));
+            }
         })?;
-        // A *remnant* is a run whose values an earlier attempt has searched for in vain. Another
-        // search helps only if a read error was temporary, so only attempts 2, 4, 8 and so on
-        // repeat it.
+        // An earlier attempt has searched the log for the values of a remnant. Another search helps
+        // only if a read error was temporary, so only attempts 2, 4, 8 and so on repeat it.
         let was_searched = self.group.iter().all(|(run, _)| run.is_remnant());
         if was_searched && !self.number.is_power_of_two() {
             return Ok(());
         }
-        let stubs = || self.missing.values().map(|at| arena.record(*at));
+        let stubs = || self.missing().map(|value| arena.record(value.at));
         let mut search = Search::new(stubs());
         let mut copier = Copier::waiting(Reader::salvaging());
         // A put with `ignore_value` has its value from another version, and not from the log.
@@ -194,39 +261,88 @@ impl Attempt {
             }
         }
         search.scan_disk(arena.values.disk().expect("a run is in a file"))?;
-        for (rev, value) in search.finish() {
-            let is_accepted = self.accept(value_id(rev), &value);
-            assert!(is_accepted, "the search finds only what is missing");
+        for (rev, copy) in search.finish() {
+            let value = self.damaged.get_mut(&value_id(rev)).expect("only these are searched for");
+            assert!(arena.record(value.at).has_value(&copy), "the search checks what it finds");
+            value.copy = Some(Bytes::copy_from_slice(&copy));
         }
         Ok(())
     }
 
-    /// Writes the values that were found to new files, and adds the others to the report.
-    fn write(&mut self) -> io::Result<()> {
+    /// The room that the rest of `file` needs, from this group on.
+    fn size(&self, file: &DamagedFile) -> RepairSize {
+        let mut size = RepairSize {
+            needed: 0,
+            damaged: 0,
+            frees_file: !file.is_pinned && self.missing().next().is_none(),
+            unfreed: self.unfreed_bytes,
+        };
+        for (run, versions) in self.group.iter().chain(&file.runs) {
+            let records = || versions.iter().map(|at| self.view.arena.record(*at));
+            size.needed += run.stored_bytes(records().map(|record| record.value_len()));
+            let copies = records()
+                .filter_map(|record| self.damaged.get(&value_id(record.rev()))?.copy.as_ref());
+            size.damaged += run.stored_bytes(copies.map(Bytes::len));
+        }
+        size
+    }
+
+    /// Writes as much of the group to new files as the volume has room for, and removes those
+    /// values from `damaged`. Adds the values without a copy to the report.
+    fn write(&mut self, file: &mut DamagedFile) -> io::Result<()> {
+        let size = self.size(file);
         let arena = &self.view.arena;
-        let report = &mut self.report;
+        let extent = arena.values.files().expect("a run is in a file").plan_repair(size);
+        // A file that only waits for the deletion of another one needs no operator.
+        let is_stuck = extent < Extent::WholeFile && size.frees_file && size.unfreed == 0;
+        self.report.lacks_room |= is_stuck || extent == Extent::LastCopies;
+        let (_, file_bytes) = self.group[0].0.file();
+        let mut from_file = Copier::waiting(Reader::salvaging());
         for (run, versions) in std::mem::take(&mut self.group) {
             let mut values = Vec::new();
             for record in versions.iter().map(|at| arena.record(*at)) {
-                let value = self.found.remove(&record.rev());
-                let is_missing = self.missing.remove(&value_id(record.rev())).is_some();
-                assert_eq!(value.is_none(), is_missing, "no value is dropped without a report");
-                report.missing += usize::from(is_missing);
-                if is_missing && report.named.len() < NAMED_VALUES_MAX {
-                    report.named.push((Bytes::copy_from_slice(record.key()), record.main()));
-                }
+                let value = match self.damaged.get(&value_id(record.rev())) {
+                    Some(DamagedValue { copy: None, .. }) => {
+                        self.report.add_missing(record.key(), record.main());
+                        None
+                    }
+                    Some(value) if value.is_on_peer && extent == Extent::LastCopies => None,
+                    Some(value) => value.copy.clone(),
+                    None if extent < Extent::WholeFile => None,
+                    None => {
+                        let read = from_file.value(&record, &arena.values.find(record.rev()));
+                        Some(read.ok_or(OpError::Unreadable)?)
+                    }
+                };
                 values.push((record.rev(), value));
             }
-            let found = values.iter().filter(|(_, value)| value.is_some()).count();
-            // A remnant has only values that an earlier attempt missed. If all are still missing,
-            // rewriting it would change nothing.
-            let is_unchanged = run.is_remnant() && found == 0 && !values.is_empty();
+            let written = || values.iter().filter(|(_, value)| value.is_some());
+            let count = written().count();
+            file.is_pinned |= count < values.len();
+            let is_unchanged = run.is_remnant() && count == 0 && !values.is_empty();
             if !is_unchanged {
                 self.rewritten.push(arena.values.rewrite_run(run, &values)?);
-                report.moved += found;
+                self.report.moved += count;
+            }
+            for (rev, _) in written() {
+                self.damaged.remove(&value_id(*rev));
             }
         }
-        assert!(self.found.is_empty() && self.missing.is_empty(), "every value belongs to a run");
+        if file.runs.is_empty() && !file.is_pinned {
+            self.unfreed_bytes += file_bytes;
+        }
         Ok(())
     }
+}
+
+/// The damaged files of a state, the oldest first.
+fn damaged_files(view: &View) -> VecDeque<DamagedFile> {
+    let stubs = view.stubs().map(|(at, record)| (record.rev(), at));
+    let mut files: BTreeMap<u64, DamagedFile> = BTreeMap::new();
+    for (run, mut versions) in view.arena.values.damaged_runs(stubs) {
+        versions.sort_by_cached_key(|at| view.arena.record(*at).rev());
+        let (number, _) = run.file();
+        files.entry(number).or_default().runs.push_back((run, versions));
+    }
+    files.into_values().collect()
 }

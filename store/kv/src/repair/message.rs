@@ -54,6 +54,24 @@ impl View {
                 copies.push((id, value));
             }
         }
+        if copies.is_empty() {
+            copies = self.supply_from_spare_files(wanted);
+        }
         ValueMessage::Copies(copies)
+    }
+
+    /// Finds values in the files that this state does not use. They may have a value that this
+    /// member has compacted, or all values if its snapshot is damaged.
+    fn supply_from_spare_files(&self, wanted: &[ValueId]) -> Vec<(ValueId, Bytes)> {
+        let mut copies = Vec::new();
+        let mut bytes = 0;
+        // After an error, the copies so far are still worth sending.
+        let _ = self.arena.values.scan_spare_files(|rev, value| {
+            if bytes < SUPPLIED_BYTES_MAX && wanted.binary_search(&value_id(rev)).is_ok() {
+                bytes += value.len();
+                copies.push((value_id(rev), Bytes::copy_from_slice(value)));
+            }
+        });
+        copies
     }
 }

@@ -1,9 +1,17 @@
-//! Repairs damaged files of long values while the store is in use.
+//! Decides what is done about damaged files of long values, while the store is in use.
 //!
-//! [`ValueRepair`] makes the decisions; the server and the simulator give it time and messages, and
-//! run its jobs. It looks for each value in the damaged file, the cache, the peers, the other files
-//! of values, the key's other versions, the log and the snapshots. Until what it found is durable,
-//! [the store keeps](synod_core::Tuning::log_need) all those files.
+//! Whoever meets damage only marks the file: a client's read, a batch that is about to be applied,
+//! a transfer, the backup or the scrub. [`ValueRepair`] alone acts on the marks. The server and the
+//! simulator give it time and messages, and run its jobs.
+//!
+//! 1. It looks for each value that a file has lost: in the cache, on the peers, in the other files
+//!    of values, the key's other versions, the log and the snapshots. Until then
+//!    [the store keeps](synod_core::Tuning::log_need) all those files.
+//! 2. It writes the whole file again if there is room, and otherwise only the lost values.
+//! 3. It asks for a snapshot, as long as the last one names a damaged file that the state does not
+//!    need. That frees the file, and the next one follows.
+//!
+//! A batch that needs a damaged value waits meanwhile: see `store/read_ahead.rs`.
 
 mod attempt;
 mod message;
@@ -24,10 +32,13 @@ use crate::view::View;
 
 /// How many intervals (of 200 ms in the server) a peer may take to supply values for a repair.
 const SUPPLY_INTERVALS_MAX: u32 = 10;
-/// The pause between attempts at values without a copy doubles up to so many intervals.
+/// The pause between attempts that change nothing doubles up to so many intervals.
 const PAUSE_INTERVALS_MAX: u32 = 50;
 /// Peers' requests for values that are served at a time; further ones are dropped, and asked again.
 const SUPPLIES_MAX: usize = 8;
+
+/// Intervals until a repair asks again for a snapshot that has not replaced the last one.
+const SNAPSHOT_INTERVALS: u32 = 25;
 
 /// An ID below every revision: asking for the values after it asks for all.
 const START: ValueId = (0, 0);
@@ -112,8 +123,17 @@ pub struct ValueRepair {
     interval: Duration,
     /// The earliest start of the next attempt; `None` during one.
     next_at: Option<Time>,
-    /// The attempts since the store was last without damage.
+    /// Whether the last tick has seen damage.
+    is_active: bool,
+    /// The attempts since one has last written a value, or found another one missing.
     attempts: u64,
+    /// The number of values of which the last attempt has found no copy.
+    missing: usize,
+    /// The earliest time to ask for a snapshot again.
+    snapshot_at: Time,
+    /// The last answer that came after its request had expired, for the next attempt. A peer that
+    /// has to search its files may never answer in time.
+    late_copies: Vec<(ValueId, Bytes)>,
     /// The peers that this attempt still asks.
     peers: Vec<NodeId>,
     fetch: Option<PendingFetch>,
@@ -129,7 +149,11 @@ impl ValueRepair {
         ValueRepair {
             interval,
             next_at: Some(Time::ZERO),
+            is_active: false,
             attempts: 0,
+            missing: 0,
+            snapshot_at: Time::ZERO,
+            late_copies: Vec::new(),
             peers: Vec::new(),
             fetch: None,
             supplies: 0,
@@ -145,7 +169,7 @@ impl ValueRepair {
     /// Whether damage was found and is not repaired yet.
     #[must_use]
     pub fn is_active(&self) -> bool {
-        self.attempts > 0
+        self.is_active
     }
 
     /// Looks for files that are marked as damaged, and gives up on a silent peer. `peers` are the
@@ -160,19 +184,34 @@ impl ValueRepair {
             return;
         }
         let Some(next_at) = self.next_at else { return };
-        if !store.values().has_damage() {
-            // An attempt, a compaction or a peer's snapshot has removed the damage. The last
-            // snapshot may still name the damaged files.
-            if self.attempts > 0 {
-                self.attempts = 0;
-                self.effects.push_back(Effect::RewriteFiles);
-            }
-        } else if self.attempts == 0 {
+        let has_damage = store.values().has_damage();
+        let awaits_snapshot = store.values().awaits_snapshot();
+        if !has_damage && !awaits_snapshot {
+            self.is_active = false;
+            self.late_copies = Vec::new();
+            self.snapshot_at = now;
+        } else if !self.is_active {
+            self.is_active = true;
             self.effects.push_back(Effect::DamageFound);
-            self.begin_attempt(store, peers);
-        } else if next_at <= now {
+        }
+        if !has_damage {
+            // An attempt, a compaction or a peer's snapshot has removed the damage.
+            self.attempts = 0;
+            self.missing = 0;
+            self.next_at = Some(now);
+        }
+        // While a value is missing, the log is kept in case the search has overlooked it.
+        if awaits_snapshot && self.missing == 0 && self.snapshot_at <= now {
+            self.ask_for_snapshot(now);
+        }
+        if has_damage && next_at <= now {
             self.begin_attempt(store, peers);
         }
+    }
+
+    fn ask_for_snapshot(&mut self, now: Time) {
+        self.snapshot_at = now + self.interval * SNAPSHOT_INTERVALS;
+        self.effects.push_back(Effect::RewriteFiles);
     }
 
     fn begin_attempt(&mut self, store: &Store, peers: &[NodeId]) {
@@ -201,17 +240,22 @@ impl ValueRepair {
                 self.supplies += 1;
                 self.run(Work::Supply(from, store.freeze_view(), wanted));
             }
-            ValueMessage::Copies(copies) => self.on_copies(now, from, &copies),
+            ValueMessage::Copies(copies) => self.on_copies(now, from, copies),
         }
         Ok(())
     }
 
-    /// Takes the copies of the peer that is being asked. Late answers of other peers are ignored.
-    fn on_copies(&mut self, now: Time, from: NodeId, copies: &[(ValueId, Bytes)]) {
+    /// Takes the copies of the peer that is being asked, or keeps a late answer.
+    fn on_copies(&mut self, now: Time, from: NodeId, copies: Vec<(ValueId, Bytes)>) {
         let fetch = self.fetch.take_if(|fetch| self.peers[fetch.peer] == from);
-        let Some(PendingFetch { mut attempt, peer, after, last, .. }) = fetch else { return };
+        let Some(PendingFetch { mut attempt, peer, after, last, .. }) = fetch else {
+            if self.is_active && !copies.is_empty() {
+                self.late_copies = copies;
+            }
+            return;
+        };
         let mut has_added = false;
-        for (id, value) in copies {
+        for (id, value) in &copies {
             has_added |= attempt.accept(*id, value);
         }
         // A response has a limited size, so the same range is requested until the peer adds
@@ -222,7 +266,10 @@ impl ValueRepair {
     /// Takes the result of a job.
     pub fn finished(&mut self, now: Time, store: &mut Store, result: JobResult) {
         match result.0 {
-            WorkResult::Read(attempt) => self.ask(now, attempt, 0, START),
+            WorkResult::Read(mut attempt) => {
+                self.late_copies.retain(|(id, value)| !attempt.accept(*id, value));
+                self.ask(now, attempt, 0, START);
+            }
             WorkResult::Write(attempt) => self.on_written(now, store, attempt),
             WorkResult::Supply(to, copies) => {
                 self.supplies = self.supplies.checked_sub(1).expect("each job finishes once");
@@ -255,18 +302,26 @@ impl ValueRepair {
         for rewritten in attempt.rewritten.drain(..) {
             store.repaired(&rewritten);
         }
+        for (rev, copy) in attempt.unrepaired.drain(..) {
+            store.note_unrepaired(rev, copy);
+        }
         if !attempt.is_over() {
             self.run(Work::Read(attempt));
             return;
         }
+        attempt.report.forget_compacted(store.view());
+        let RepairReport { moved, missing, .. } = attempt.report;
         // A restart would lose a value that came from the cache, unless a snapshot names its new
         // file. Other copies can be found again, so their snapshot waits until nothing is missing.
-        if attempt.has_used_cache && attempt.report.missing > 0 {
-            self.effects.push_back(Effect::RewriteFiles);
+        if moved > 0 && (missing == 0 || attempt.has_used_cache) {
+            self.ask_for_snapshot(now);
         }
+        if moved > 0 || missing > self.missing {
+            self.attempts = 1;
+        }
+        self.missing = missing;
         let intervals = 2u32.saturating_pow(u32::try_from(self.attempts).unwrap_or(u32::MAX));
         self.next_at = Some(now + self.interval * intervals.min(PAUSE_INTERVALS_MAX));
-        attempt.report.forget_compacted(store.view());
         self.effects.push_back(Effect::Report(attempt.report));
     }
 

@@ -187,9 +187,7 @@ fn write_records(
             omitted_bytes += (record.whole_len() - raw.len()) as u64;
             to.bytes(raw)?;
         } else {
-            view.arena
-                .put_whole_record(&record, &mut copier, &mut to.buffer)
-                .map_err(io::Error::other)?;
+            view.arena.put_whole_record(&record, &mut copier, &mut to.buffer)?;
             to.flush_if(WRITE_BYTES)?;
         }
     }

@@ -1,19 +1,16 @@
-//! The store's side of the files that hold its long values: reading them ahead, reclaiming their
+//! The store's side of the files that hold its long values: reclaiming their
 //! space, and asking for the snapshot after which the old files can be deleted. No reply depends on
 //! any of it.
 
 use std::io;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use synod_core::space::Room;
-use synod_core::{Command, Index, ReadJob, Wire, mutant};
+use synod_core::{Index, mutant};
 use synod_values::{Files, Pace, Reclaimed, Remainder, Rewritten, Values};
 
 use super::Store;
 use crate::mutants::Mutant;
-use crate::op::Op;
-use crate::operands::Operands;
-use crate::prefetched::PrefetchedValues;
 use crate::view::View;
 
 /// Compactions must have removed this much, and twice what a snapshot writes, before they are a
@@ -135,44 +132,6 @@ impl Store {
         self.mvcc.view.arena.values.files()
     }
 
-    /// Reads the values that a batch compares or keeps. If that could wait for the disk, returns a
-    /// job that reads them on another thread.
-    pub(super) fn prefetch_operands(&mut self, batch: &[Command]) -> Option<ReadJob> {
-        self.prefetched = None;
-        if !self.view().has_values_on_disk() {
-            return None;
-        }
-        let mut operands = Operands::default();
-        for command in batch {
-            // A plain put depends on no stored value, so it need not be decoded.
-            if Op::plain_put(&command.payload).is_none()
-                && let Ok(op) = Op::decode_all(command.payload.clone())
-            {
-                operands.add(&op);
-            }
-        }
-        if operands.is_empty() {
-            return None;
-        }
-        if let Some(values) = operands.try_read(self.view()) {
-            self.prefetched = Some(Arc::new(values.into()));
-            return None;
-        }
-        let view = self.freeze_view();
-        let result = Arc::new(OnceLock::new());
-        self.prefetched = Some(result.clone());
-        Some(Box::new(move || {
-            // A command that needs an unreadable value fails when it is applied.
-            let values = operands.read(&view).unwrap_or_default();
-            let _ = result.set(values);
-        }))
-    }
-
-    /// The values that were read ahead for the current batch. There are none until its job has run.
-    pub(super) fn prefetched(&self) -> &PrefetchedValues {
-        self.prefetched.as_ref().and_then(|values| values.get()).unwrap_or(PrefetchedValues::NONE)
-    }
-
     /// Counts an applied command of `bytes` bytes. Measures the free disk space often enough that a
     /// burst of commands cannot use up the reserve unnoticed.
     #[inline]
@@ -225,7 +184,9 @@ impl Store {
     /// writes.
     pub fn reclaimed(&mut self, reclaimed: &Reclaimed) {
         let arena = &mut self.mvcc.view.arena;
-        arena.values.replace(reclaimed);
+        let is_taken = arena.values.replace(reclaimed);
+        // A repair has replaced a run meanwhile, so the round is repeated.
+        self.upkeep.is_reclaim_due |= !is_taken;
         self.upkeep.rounds.finish(reclaimed.remainder);
         let is_linked = arena.values.files().is_some_and(|files| files.are_linked());
         let value_bytes = if is_linked { 0 } else { arena.values.bytes() };

@@ -3,12 +3,12 @@
 use std::io;
 use std::sync::Weak;
 
-use synod_core::repair::LogNeed;
+use synod_core::repair::{BatchData, LogNeed};
 use synod_core::{
     Audience, Command, Index, Machine, Merging, ReadJob, SnapshotRef, Stamp, Tuning, mutant,
 };
 
-use super::{Store, Upkeep};
+use super::{ReadAhead, Store, Upkeep};
 use crate::error::OpError;
 use crate::lease::Leases;
 use crate::marks::Convergent;
@@ -95,6 +95,10 @@ impl Tuning for Store {
         self.prefetch_operands(batch)
     }
 
+    fn batch_data(&self) -> BatchData {
+        self.operands_found()
+    }
+
     fn wants_snapshot(&mut self) -> bool {
         std::mem::take(&mut self.upkeep.wants_snapshot)
     }
@@ -150,7 +154,7 @@ impl Store {
             ));
         }
         self.mvcc = state.mvcc;
-        self.prefetched = None;
+        self.read_ahead = ReadAhead::default();
         let leases = state.leases;
         mutant!(RestoreKeepsLeases => let leases = with_old_leases(leases, &self.leases));
         self.leases = leases;

@@ -59,7 +59,7 @@ impl Store {
                 let put = |value: &[u8]| {
                     merged.mvcc.put(rev, KeyValue { key, value, ..KeyValue::default() })
                 };
-                view.arena.with_value(&record, put).map_err(io::Error::other)?;
+                view.arena.with_value(&record, put)?;
             }
         }
         merged.mvcc.view.revision = revision;

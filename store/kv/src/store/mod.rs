@@ -46,9 +46,10 @@ mod merge;
 mod needless_alarm;
 mod once;
 mod plain;
+mod read_ahead;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 
 use smallvec::smallvec;
 use synod_core::{Audience, Command, Index, Lineage, NodeId, Wire, mutant};
@@ -56,6 +57,7 @@ use synod_core::{Audience, Command, Index, Lineage, NodeId, Wire, mutant};
 use self::deferred::DeferredWork;
 pub use self::files::Reclaim;
 use self::files::Upkeep;
+use self::read_ahead::ReadAhead;
 use crate::auth::Directory;
 use crate::error::OpError;
 use crate::hash::{CompactionHash, CompactionHashes, DueHash, HashKv};
@@ -69,7 +71,6 @@ use crate::op::{
     Alarm, AlarmAction, AlarmKind, MemberAttributes, Op, OpReply, Put, RangeReply, RangeRequest,
     Reply, Txn, TxnReply,
 };
-use crate::prefetched::PrefetchedValues;
 use crate::quota::Quota;
 use crate::quota::check::Writes;
 use crate::scrub::Scrub;
@@ -108,7 +109,7 @@ pub struct Store {
     /// The progress of freeing the disk space of compacted versions.
     upkeep: Upkeep,
     /// The values that the current batch compares or keeps, if any; another thread may set them.
-    prefetched: Option<Arc<OnceLock<PrefetchedValues>>>,
+    read_ahead: ReadAhead,
     /// The table of applied exactly-once requests.
     pub(crate) clients: Clients,
     /// The replies to exactly-once requests that the server has not taken yet. `None` until
@@ -152,7 +153,7 @@ impl Store {
             scrub: Scrub::default(),
             deferred: DeferredWork::default(),
             upkeep: Upkeep::default(),
-            prefetched: None,
+            read_ahead: ReadAhead::default(),
             clients: Clients::default(),
             answers: None,
             puts_off_reads: false,

@@ -422,6 +422,12 @@ impl Hub {
         }
     }
 
+    /// Whether a watcher of this stream has ended because a value cannot be read.
+    #[must_use]
+    pub fn has_met_damage(&self, stream: StreamId) -> bool {
+        self.streams.get(stream).is_some_and(|open| open.has_met_damage)
+    }
+
     /// Whether a stream has a message.
     #[must_use]
     pub fn has_more(&self, stream: StreamId) -> bool {

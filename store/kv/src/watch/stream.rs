@@ -180,6 +180,8 @@ pub(super) struct Stream {
     next_id: i64,
     /// Whether another thread is reading the values of the stream's next message.
     is_being_read: bool,
+    /// Whether a watcher has ended because a value cannot be read.
+    pub(super) has_met_damage: bool,
 }
 
 impl Stream {
@@ -246,6 +248,7 @@ impl Stream {
         let batch = match queued.read() {
             Ok(batch) => batch,
             Err(reason) => {
+                self.has_met_damage = true;
                 self.drop_events_of(watch_id);
                 return Some(Err(UnreadableEvent { watch_id, reason }));
             }

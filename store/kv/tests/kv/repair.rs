@@ -4,11 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_core::repair::LogNeed;
-use synod_core::{Audience, Frozen, Index, Machine, NodeId, Rng, SnapshotRef, Time, Tuning};
+use synod_core::repair::{BatchData, LogNeed, is_damage};
+use synod_core::{
+    Audience, Command, CommandId, Frozen, Index, Machine, NodeId, Rng, SnapshotRef, Time, Tuning,
+    Wire,
+};
 use synod_kv::Store;
-use synod_kv::op::{Op, Put, PutFlags, RangeRequest};
-use synod_kv::repair::{Effect, RepairReport, ValueRepair};
+use synod_kv::op::{DeleteRange, Op, Put, PutFlags, RangeRequest};
+use synod_kv::repair::{Effect, RepairReport, ValueMessage, ValueRepair};
 use synod_kv::salvage::{SalvagedStore, without_lost_values};
 use synod_kv::values::{Disk, Files, Options};
 use synod_wal::sim_disk::SimDisk;
@@ -70,14 +73,29 @@ fn repair(store: &mut Store) -> RepairReport {
 
 /// The change comes after the attempt has begun.
 fn repair_beside(store: &mut Store, change: impl FnOnce(&mut Store)) -> RepairReport {
+    repair_with(store, None, change)
+}
+
+fn repair_with(
+    store: &mut Store,
+    peer: Option<&Store>,
+    change: impl FnOnce(&mut Store),
+) -> RepairReport {
     let mut repair = ValueRepair::new(Duration::from_secs(1));
-    repair.tick(Time(1), store, &[]);
+    repair.tick(Time(1), store, peer.map(|_| NodeId(2)).as_slice());
     change(store);
     loop {
         match repair.next_effect().expect("an attempt ends with a report") {
             Effect::Run(job) => repair.finished(Time(1), store, job.run()),
             Effect::Report(report) => return report,
-            effect => assert!(matches!(effect, Effect::DamageFound), "{effect:?}"),
+            Effect::Send(to, request) => {
+                let Ok(ValueMessage::Fetch(wanted)) = ValueMessage::decode_all(request) else {
+                    panic!("no peer has asked")
+                };
+                let copies = peer.unwrap().view().supply(&wanted).to_bytes();
+                repair.receive(Time(1), store, to, copies).unwrap();
+            }
+            Effect::DamageFound | Effect::RewriteFiles => {}
         }
     }
 }
@@ -176,6 +194,87 @@ fn the_log_is_kept_until_the_copy_is_durable() {
     disk.set_capacity(u64::MAX);
     assert_eq!((repair(&mut store).missing, store.log_need()), (0, LogNeed::None));
     assert!(store.refers_to_damage(Index(1)));
+}
+
+/// Damage to a compacted value is found as long as a snapshot names its file, and a new snapshot
+/// is asked for. A transfer reports it as damage.
+#[test]
+fn damage_that_only_a_snapshot_names_is_found() {
+    let disk = SimDisk::new(0);
+    let mut store = filled(&disk);
+    let snapshot = save(&log_with(&disk, &[]), &store);
+    let (name, range, _) = store.values().blocks().next().unwrap();
+    let all = DeleteRange { key: "k".into(), range_end: "l".into(), prev_kv: false };
+    store.apply_op(&Op::DeleteRange(all), NodeId(1), Audience::None);
+    store.apply_op(&Op::Compact { revision: store.revision() }, NodeId(1), Audience::None);
+    while store.is_scrubbing() {
+        store.scrub(100);
+    }
+    let reclaimed = store.take_reclaim().unwrap().run();
+    store.reclaimed(&reclaimed);
+    disk.flip(&name, range.start as usize * 8);
+
+    assert!(store.values().scrub(0, &mut |_| true).unwrap().1.is_err());
+    assert_eq!((store.values().has_damage(), store.values().awaits_snapshot()), (false, true));
+    let mut repair = ValueRepair::new(Duration::from_secs(1));
+    repair.tick(Time(1), &store, &[]);
+    let effects = [repair.next_effect(), repair.next_effect()];
+    assert!(matches!(effects, [Some(Effect::DamageFound), Some(Effect::RewriteFiles)]));
+    assert!(is_damage(&store.for_peer(&snapshot).unwrap().read(0, usize::MAX).unwrap_err()));
+}
+
+/// Without room for its file, only the damaged value is written. The rest follows once there is
+/// room.
+#[test]
+fn a_repair_stays_within_the_room() {
+    let disk = SimDisk::new(0);
+    let (mut store, peer) = (filled(&disk), filled(&SimDisk::new(0)));
+    flip(&disk, &store, &[5]);
+    _ = store.take_reclaim();
+    disk.limit_data_volume(1500);
+    let report = repair_with(&mut store, Some(&peer), |_| ());
+    assert_eq!((report.moved, report.lacks_room, lacking(&store)), (1, true, vec![]));
+    assert_eq!(store.log_need(), LogNeed::Precaution, "a snapshot may free space");
+
+    disk.set_capacity(u64::MAX);
+    assert_eq!(repair(&mut store).moved, KEYS as usize - 1);
+    assert_eq!((store.files().unwrap().sweep().unwrap(), lacking(&store)), (1, vec![]));
+}
+
+/// A batch waits for its damaged value, and gets a peer's copy even if no byte can be written.
+#[test]
+fn a_waiting_batch_needs_no_room() {
+    let disk = SimDisk::new(0);
+    let (mut store, peer) = (filled(&disk), filled(&SimDisk::new(0)));
+    let flags = PutFlags { ignore_value: true, ..PutFlags::default() };
+    let payload = Op::Put(Put { value: Bytes::new(), flags, ..put(5) }).payload();
+    let batch = [Command { id: CommandId { origin: NodeId(1), number: 1 }, payload }];
+    let read = |store: &mut Store| {
+        store.prefetch(&batch).unwrap()();
+        store.batch_data()
+    };
+    flip(&disk, &store, &[5]);
+    disk.limit_data_volume(0);
+    assert_eq!(read(&mut store), BatchData::Damaged);
+    assert_eq!((repair(&mut store).missing, read(&mut store)), (1, BatchData::Lost));
+    assert_eq!(repair_with(&mut store, Some(&peer), |_| ()).moved, 0);
+    assert_eq!(read(&mut store), BatchData::Ready);
+    assert!(store.apply(Index(1), &batch[0], Audience::None).result.is_ok());
+    assert_eq!(lacking(&store), []);
+}
+
+/// A member whose snapshot is damaged has no state, but supplies values from its files.
+#[test]
+fn a_peer_without_a_state_supplies_values() {
+    let (disk, peer_disk) = (SimDisk::new(0), SimDisk::new(0));
+    let (mut store, mut peer) = (filled(&disk), Store::new());
+    drop(filled(&peer_disk));
+    peer.keep_values_in(files(&peer_disk));
+    flip(&disk, &store, &[5]);
+    assert_eq!(
+        (repair_with(&mut store, Some(&peer), |_| ()).missing, lacking(&store)),
+        (0, vec![])
+    );
 }
 
 /// Whichever byte of the snapshot or the values changes, a salvage lacks only what that byte

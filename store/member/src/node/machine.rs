@@ -4,7 +4,7 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
-use synod_core::repair::LogNeed;
+use synod_core::repair::{BatchData, LogNeed};
 use synod_core::{
     Audience, Command, Index, Machine, Merging, NodeId, Order, ReadJob, SnapshotRef, Stamp, Tuning,
 };
@@ -109,6 +109,10 @@ impl Tuning for SharedMachine {
 
     fn prefetch(&mut self, batch: &[Command]) -> Option<ReadJob> {
         self.store.write().prefetch(batch)
+    }
+
+    fn batch_data(&self) -> BatchData {
+        self.store.read().batch_data()
     }
 
     fn wants_snapshot(&mut self) -> bool {

@@ -37,9 +37,11 @@ fn scrub_values(node: &Handle, pace: Pace<'_>) {
 
 pub(super) fn write_metrics(shared: &Shared, page: &mut Page) {
     let counters = shared.engine.counters();
+    let values = shared.store.read().values().clone();
     let is_damaged = shared.engine.status().is_repairing
         || counters.is_log_damaged.load(Relaxed)
-        || shared.store.read().values().has_damage();
+        || values.has_damage()
+        || values.awaits_snapshot();
     unlabelled! { page;
         /// Completed passes of the scrub over all files.
         counter "synod_scrub_passes_total" = counters.scrub_passes.load(Relaxed);

@@ -64,7 +64,7 @@ pub(crate) async fn run(node: Handle, mut inbox: Option<mpsc::Receiver<(NodeId, 
                 Effect::DamageFound => _ = engine.counters().damage_found.fetch_add(1, Relaxed),
                 Effect::Report(report) => {
                     values_lost.store(report.missing as u64, Relaxed);
-                    log(&report);
+                    log(&report, node.store().read().awaits_lost_value());
                 }
             }
         }
@@ -74,14 +74,30 @@ pub(crate) async fn run(node: Handle, mut inbox: Option<mpsc::Receiver<(NodeId, 
     }
 }
 
-fn log(report: &RepairReport) {
+/// `is_awaited` says whether committed commands wait for one of the missing values.
+fn log(report: &RepairReport, is_awaited: bool) {
     if report.moved > 0 {
         tracing::info!(values = report.moved, "repaired damaged values");
     }
     if let Some(error) = &report.failure {
         tracing::error!(%error, "cannot repair damaged values; keeping the log, and retrying");
     }
+    if report.lacks_room {
+        tracing::warn!(
+            "not enough disk space to replace a damaged file of values; delete keys and compact, \
+             or free some space"
+        );
+    }
     if report.missing > 0 {
+        let advice = if !report.silent.is_empty() {
+            "start the members that do not answer, which may have copies"
+        } else if is_awaited {
+            "a committed write needs one of them, so this member waits for a peer's later state. \
+             If all members wait, put the file back from a copy, or use `synod recover`"
+        } else {
+            "put the file back from a copy, overwrite or delete the keys and compact, or restore a \
+             backup"
+        };
         let named = report
             .named
             .iter()
@@ -91,8 +107,7 @@ fn log(report: &RepairReport) {
             values = named.collect::<Vec<_>>().join(", "),
             no_answer_from =
                 report.silent.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", "),
-            "no member has supplied an intact copy of these values, so reading them fails; put the \
-             file back from a copy, overwrite or delete the keys and compact, or restore a backup"
+            "no member has supplied an intact copy of these values, so reading them fails; {advice}"
         );
     }
 }

@@ -151,11 +151,6 @@ fn one_copy_of_the_dictionary_is_enough() {
         let disk = FORMAT_2.disk();
         disk.make_unreadable(FIRST, sector * 4096);
         assert_eq!(scanned(&disk), COUNT, "sector {sector}");
-        if sector == 0 {
-            // Without its format the file is not opened, and only a scan finds its values.
-            assert!(synod_core::repair::is_damage(&FORMAT_2.open(&disk).unwrap_err()));
-            continue;
-        }
         let mut values = FORMAT_2.open(&disk).unwrap();
         assert!(values.scrub(0, &mut |_| true).unwrap().1.is_err());
         for (run, revs) in values.damaged_runs((1..=COUNT).map(|main| (rev(main), rev(main)))) {
