@@ -23,7 +23,7 @@ use synod_front::values::Address;
 use synod_kv::op::MemberAttributes;
 use synod_net::{PeerSecurity, TlsPort};
 use synod_proxy::testimony::signer::AnswerSigner;
-use synod_replica::{CompactionPolicy, Halt, Limits};
+use synod_replica::{CompactionPolicy, Limits};
 use tokio::runtime;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
@@ -38,7 +38,7 @@ use crate::node::machine::SharedMachine;
 use crate::node::service::{StoreService, known_peers};
 use crate::node::space::{self, Sealer};
 use crate::node::{Handle, corruption, housekeeping, root_user, scrub, value_repair};
-use crate::open::{OpenedStorage, continue_alone, distrust_state, open, options_of};
+use crate::open::{OpenedStorage, continue_alone, open, options_of};
 use crate::protocol;
 use crate::replace::{self, join_handler::JoinHandler};
 use crate::second_cluster::listed_peers::{self, ListedPeers};
@@ -107,8 +107,17 @@ impl Member {
     }
 }
 
+/// How far a call of [`serve`] has come.
+#[derive(Default)]
+struct Progress {
+    /// Whether the start has decided to force a new cluster.
+    forces: Cell<bool>,
+    /// Whether the engine has started.
+    has_run: Cell<bool>,
+}
+
 /// The body of the member's thread. It calls [`serve`], and calls it again after a loss of data
-/// that the member can overcome: by replaying its log, with a peer's state, or under a new ID.
+/// that the member can overcome under a new ID.
 fn run(
     settings: &Settings,
     ready: oneshot::Sender<()>,
@@ -116,41 +125,28 @@ fn run(
 ) -> Result<(), MemberError> {
     synod_front::listener::check_system_clock().map_err(MemberError::Start)?;
     let ready = Arc::new(Mutex::new(Some(ready)));
-    let has_run = Cell::new(false);
+    let progress = Progress::default();
     // Each attempt has its own runtime, so that its tasks end with it.
     let attempt = |loss| {
         let runtime = runtime::Builder::new_current_thread()
             .enable_all()
             .build()
             .map_err(MemberError::Start)?;
-        let outcome = runtime.block_on(serve(settings, ready.clone(), stop, loss, &has_run));
+        let outcome = runtime.block_on(serve(settings, ready.clone(), stop, loss, &progress));
         // Only tasks without a result are left.
         runtime.shutdown_background();
         outcome
     };
     let mut outcome = attempt(None);
-    // A command has needed a value that cannot be read. Replaying the log may write that value
-    // again, so the member does not give up its state yet.
-    if let Err(MemberError::Halted(Halt::Unreadable { .. })) = outcome {
-        layout::await_release(&settings.data_dir);
-        outcome = attempt(None);
-    }
     // A replacement that is refused ends with the same error again. To avoid an endless loop, the
     // member asks again only if it has run in between.
     let mut may_ask_for_replacement = true;
-    let mut unreadable_at = None;
     loop {
-        let was_running = has_run.take();
+        let was_running = progress.has_run.take();
         may_ask_for_replacement |= was_running;
+        // The operator has chosen this member's data, so no other cluster may replace it.
+        may_ask_for_replacement &= !progress.forces.take();
         let loss = match outcome {
-            // Try a peer's state, once for each index. If the same command fails again, no peer's
-            // state can replace this member's.
-            Err(loss @ MemberError::Halted(Halt::Unreadable { at }))
-                if unreadable_at != Some(at) =>
-            {
-                unreadable_at = Some(at);
-                loss
-            }
             // The member has served clients, so an operator has just removed it. Do not undo that.
             Err(MemberError::Removed) if ready.lock().is_none() => return outcome,
             Err(loss) if may_ask_for_replacement && replace::may_replace(settings, &loss) => {
@@ -198,7 +194,7 @@ fn limits_of(settings: &Settings, place: usize) -> Limits {
 /// Starts the member, and runs it until it fails or is asked to stop.
 ///
 /// `loss` is the error that ended the previous attempt, if the member is to give up data because of
-/// it. `has_run` is set once the engine has started.
+/// it.
 ///
 /// All guards and task sets are local to this function, and are dropped in reverse order: the
 /// tasks, then the backup's uploader, then the sealer of value files.
@@ -207,14 +203,9 @@ async fn serve(
     ready: Ready,
     stop: &StopRequest,
     loss: Option<MemberError>,
-    has_run: &Cell<bool>,
+    progress: &Progress,
 ) -> Result<(), MemberError> {
     let mut stopped = stop.is_requested.clone();
-    // An unreadable value costs the member only its state. Any other loss costs it its ID.
-    let (unreadable, loss) = match loss {
-        Some(MemberError::Halted(halt @ Halt::Unreadable { .. })) => (Some(halt), None),
-        loss => (None, loss),
-    };
     for remark in &settings.remarks {
         tracing::warn!("{remark}");
     }
@@ -244,6 +235,7 @@ async fn serve(
     };
     let state = launch.directory_state();
     let Launch { membership, forces, backup_check } = launch;
+    progress.forces.set(forces);
     listed_peers::warn_if_restored_alone(settings, &membership);
     let client_ports = early_ports.map_or_else(listen_for_clients, Ok)?;
     let client_port = client_ports.tcp_port();
@@ -266,9 +258,6 @@ async fn serve(
     let node = new_handle(settings, &membership, &machine);
     let config = protocol_config(settings, &membership, &node)?;
     enable_signing(settings, &config.options, &node);
-    if let Some(halt) = unreadable {
-        distrust_state(&mut directory.found, halt)?;
-    }
     if forces {
         continue_alone(settings, &membership, &config, &mut directory)?;
     }
@@ -282,7 +271,7 @@ async fn serve(
     // Other protocols check or merge a peer's snapshot, and may not restore it.
     let adopts_snapshots = properties.has_one_order && properties.peers_are_honest;
     let pages = peer_pages(node.clone(), JoinHandler::new(settings, &membership, &security));
-    let _uploader = crate::node::backup::start(settings, &node, &machine)?;
+    let _uploader = crate::node::backup::start(settings, forces, &node, &machine)?;
     let scrubber = log.scrubber();
     let (repairs, repair_inbox) = mpsc::channel(value_repair::MESSAGES_MAX);
     let parts = Parts {
@@ -312,7 +301,7 @@ async fn serve(
         slow_apply: settings.observing.slow_apply,
     };
     let mut event_loop = tokio::spawn(node.engine().start(parts)?);
-    has_run.set(true);
+    progress.has_run.set(true);
 
     // 7. Serve clients, and start the background tasks.
     let initial_check = become_ready(settings, &node, &security, client_port, ready);

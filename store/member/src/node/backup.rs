@@ -22,9 +22,11 @@ use crate::memory;
 /// The journal takes at most a container's memory divided by this number.
 const MEMORY_SHARE: u64 = 8;
 
-/// Starts the backup, if there is one, before the machine applies its first command.
+/// Starts the backup, if there is one, before the machine applies its first command. `forces`
+/// is whether this start forces a new cluster.
 pub(crate) fn start(
     settings: &Settings,
+    forces: bool,
     node: &Handle,
     machine: &SharedMachine,
 ) -> Result<Option<Uploader>, MemberError> {
@@ -67,7 +69,7 @@ pub(crate) fn start(
         bytes_max as usize,
     ));
     // The other members of the old cluster may still upload to the same directory.
-    if settings.force_new_cluster {
+    if forces {
         backup.leave_directory();
     }
     let is_first_journal = machine.journal.set(backup.journal.clone()).is_ok();

@@ -36,7 +36,7 @@ pub(crate) fn may_replace(settings: &Settings, error: &MemberError) -> bool {
         MemberError::Disk(_) => !layout::has_member(&settings.data_dir),
         _ => false,
     };
-    is_lost && settings.auto_replace && !settings.force_new_cluster
+    is_lost && settings.auto_replace
 }
 
 /// Refuses flags that the protocol cannot support.
