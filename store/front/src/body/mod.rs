@@ -8,10 +8,9 @@ mod pieces;
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
@@ -34,6 +33,12 @@ use crate::status::{Code, Status};
 pub trait Upload: HttpBody<Data = Bytes, Error: Send> + Send + Unpin + 'static {}
 
 impl<T: HttpBody<Data = Bytes, Error: Send> + Send + Unpin + 'static> Upload for T {}
+
+/// A body has failed after its HTTP status was sent. The transport must abort the response, or the
+/// client would take the part that it has received for the whole.
+#[derive(Debug, thiserror::Error)]
+#[error("the response was cut short")]
+pub struct CutShort;
 
 /// The body of a response.
 pub struct Body {
@@ -65,7 +70,13 @@ enum Kind {
         missing_bytes: usize,
     },
     /// Plain bytes that are produced piece by piece, without trailers.
-    Plain(BackgroundPieces),
+    Plain {
+        pieces: BackgroundPieces,
+        /// Set by the source with its last piece, unless it has failed.
+        is_complete: Arc<AtomicBool>,
+    },
+    /// Only the error [`CutShort`].
+    Aborting,
     /// Only the trailers of success.
     Trailers,
     Streaming(Box<MessageStream>),
@@ -85,6 +96,10 @@ pub trait Form: Send {
     ) -> Option<oneshot::Receiver<Bytes>>;
     /// Encodes the end of the stream, with its status.
     fn end(&mut self, result: &Result<(), Status>, frames: &mut FrameQueue);
+    /// Whether that status is in trailers, which clients check. Otherwise it is only more data.
+    fn has_trailers(&self) -> bool {
+        false
+    }
 }
 
 /// A stream of messages and the handler that produces them.
@@ -101,6 +116,8 @@ struct MessageStream {
     /// Counts the call in the metrics. `None` once the stream has ended.
     tally: Option<Tally>,
     is_endless: bool,
+    /// Whether the response is aborted after its last frame.
+    is_cut_short: bool,
 }
 
 impl Body {
@@ -137,13 +154,16 @@ impl Body {
     }
 
     /// Plain bytes, produced piece by piece on background threads. `is_from_disk` says whether the
-    /// iterator may wait for the disk.
+    /// iterator may wait for the disk. If it ends without having set `is_complete`, the response is
+    /// aborted.
     #[must_use]
     pub fn pieces(
         pieces: impl Iterator<Item = Bytes> + Send + 'static,
         is_from_disk: bool,
+        is_complete: Arc<AtomicBool>,
     ) -> Body {
-        Kind::Plain(BackgroundPieces::new(Box::new(pieces), is_from_disk)).into()
+        let pieces = BackgroundPieces::new(Box::new(pieces), is_from_disk);
+        Kind::Plain { pieces, is_complete }.into()
     }
 
     /// Keeps a permit until the body has been sent or dropped.
@@ -170,15 +190,16 @@ impl Body {
             frames: VecDeque::new(),
             tally: Some(tally),
             is_endless: method.is_endless(),
+            is_cut_short: false,
         };
         Kind::Streaming(Box::new(streaming)).into()
     }
 
     /// Takes the next frame if it is ready. The fuzzer uses this, because it has no runtime.
-    pub(crate) fn next_now(&mut self) -> Option<Frame<Bytes>> {
+    pub(crate) fn next_now(&mut self) -> Option<Result<Frame<Bytes>, CutShort>> {
         let mut context = Context::from_waker(std::task::Waker::noop());
         match Pin::new(self).poll_frame(&mut context) {
-            Poll::Ready(frame) => frame.map(|frame| frame.unwrap_or_else(|never| match never {})),
+            Poll::Ready(frame) => frame,
             Poll::Pending => None,
         }
     }
@@ -189,19 +210,31 @@ impl Body {
     pub fn is_endless(&self) -> bool {
         matches!(&self.kind, Kind::Streaming(streaming) if streaming.is_endless)
     }
+
+    /// Makes the next poll fail. The pause lets the transport send the frames that it has buffered.
+    fn abort<T>(&mut self, context: &Context<'_>) -> Poll<T> {
+        self.kind = Kind::Aborting;
+        context.waker().wake_by_ref();
+        Poll::Pending
+    }
 }
 
 impl HttpBody for Body {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = CutShort;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, CutShort>>> {
         let frame = match &mut self.kind {
-            Kind::Streaming(streaming) => {
-                return streaming.poll(context).map(|frame| frame.map(Ok));
+            Kind::Streaming(streaming) => match ready!(streaming.poll(context)) {
+                None if streaming.is_cut_short => return self.abort(context),
+                frame => frame,
+            },
+            Kind::Aborting => {
+                self.kind = Kind::Done;
+                return Poll::Ready(Some(Err(CutShort)));
             }
             Kind::Done => None,
             Kind::Full(bytes) => {
@@ -231,13 +264,14 @@ impl HttpBody for Body {
                     Some(Frame::trailers(trailers))
                 }
             }
-            Kind::Plain(pieces) => {
-                let piece = ready!(pieces.poll_next(context)).map(Frame::data);
-                if piece.is_none() {
+            Kind::Plain { pieces, is_complete } => match ready!(pieces.poll_next(context)) {
+                Some(piece) => Some(Frame::data(piece)),
+                None if !is_complete.load(Relaxed) => return self.abort(context),
+                None => {
                     self.kind = Kind::Done;
+                    None
                 }
-                piece
-            }
+            },
             Kind::Trailers => {
                 self.kind = Kind::Done;
                 Some(Frame::trailers(success()))
@@ -298,6 +332,8 @@ impl MessageStream {
             }
             let Some(result) = self.ended.take() else { return Poll::Ready(None) };
             self.form.end(&result, &mut self.frames);
+            // An endless stream always ends with an error, which its client expects.
+            self.is_cut_short = result.is_err() && !self.is_endless && !self.form.has_trailers();
             if let Some(tally) = self.tally.take() {
                 tally.end(result.map_or_else(|status| status.code, |()| Code::Ok));
             }
@@ -367,6 +403,10 @@ impl Form for GrpcForm {
             trailers.insert(session::HEADER, self.service.token());
         }
         frames.push_back(Frame::trailers(trailers));
+    }
+
+    fn has_trailers(&self) -> bool {
+        true
     }
 }
 

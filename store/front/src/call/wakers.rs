@@ -73,7 +73,7 @@ impl WatchWakers {
     }
 
     /// Wakes the handler of a stream whose connection takes the events, because there is room for
-    /// replies again.
+    /// replies again, or the stream must end.
     pub fn wake_for_room(&self, stream: StreamId) {
         if let Some(Listener::Connection(_, handler)) = self.streams.read().get(&stream) {
             handler.notify_one();

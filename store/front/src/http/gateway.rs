@@ -7,6 +7,7 @@
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -136,9 +137,7 @@ async fn unary(
     };
     let length = payload.len();
     let body = match payload {
-        Payload::Pieces(pieces @ Pieces { is_from_disk, .. }) => {
-            Body::pieces(in_pieces(pieces, method.output()), is_from_disk)
-        }
+        Payload::Pieces(pieces) => in_pieces(pieces, method.output()),
         complete => {
             let message = complete.message();
             let writing = move || {
@@ -160,12 +159,13 @@ fn parse(text: &[u8], descriptor: MessageDescriptor, txn_ops_max: usize) -> Resu
 
 /// Renders a large response as JSON piece by piece. Each piece is a valid message with some of the
 /// fields, and its JSON object, without braces, is a part of the whole.
-fn in_pieces(pieces: Pieces, descriptor: MessageDescriptor) -> impl Iterator<Item = Bytes> + Send {
-    let Pieces { length: mut lacking, mut pieces, .. } = pieces;
+fn in_pieces(pieces: Pieces, descriptor: MessageDescriptor) -> Body {
+    let Pieces { length: mut lacking, mut pieces, is_from_disk } = pieces;
     let mut joiner = Joiner::default();
-    let mut ended = false;
-    std::iter::from_fn(move || {
-        if ended {
+    let is_complete = Arc::new(AtomicBool::new(false));
+    let has_ended = is_complete.clone();
+    let json = std::iter::from_fn(move || {
+        if has_ended.load(Relaxed) {
             return None;
         }
         let mut out = Vec::new();
@@ -176,16 +176,16 @@ fn in_pieces(pieces: Pieces, descriptor: MessageDescriptor) -> impl Iterator<Ite
                 render::from_protobuf(piece, descriptor.clone(), &mut json);
                 joiner.add(&json, &mut out);
             }
-            // A value could not be read from disk. The HTTP status has been sent already, so only
-            // the unfinished JSON shows the failure to the client.
+            // A value could not be read from disk, and the HTTP status has been sent already.
             None if lacking > 0 => return None,
             None => {
-                ended = true;
+                has_ended.store(true, Relaxed);
                 joiner.end(&mut out);
             }
         }
         Some(out.into())
-    })
+    });
+    Body::pieces(json, is_from_disk, is_complete)
 }
 
 /// Reads the complete body, and counts its memory in `share`. Fails if it exceeds `body_max` bytes

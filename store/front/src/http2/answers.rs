@@ -17,7 +17,7 @@ use synod_http2::frame::reason;
 use super::connection::Connection;
 use super::output::WriteOutcome;
 use super::stream::{Piece, RequestState};
-use crate::body::Body;
+use crate::body::{Body, CutShort};
 use crate::call::completions::ReadyStream;
 use crate::call::payload::Payload;
 use crate::status::{self, Status};
@@ -103,8 +103,17 @@ impl Connection {
     }
 
     /// Queues the next frame of a response body. `frame` is `None` at the end of the body.
-    pub(super) fn on_body_frame(&mut self, id: u32, body: Body, frame: Option<Frame<Bytes>>) {
+    pub(super) fn on_body_frame(
+        &mut self,
+        id: u32,
+        body: Body,
+        frame: Option<Result<Frame<Bytes>, CutShort>>,
+    ) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
+        let Ok(frame) = frame.transpose() else {
+            self.reset(id, reason::INTERNAL_ERROR);
+            return;
+        };
         let is_last = frame.is_none() || body.is_end_stream();
         // The time in which the client had nothing to read does not count as a stall.
         if stream.sending.pieces.is_empty() {

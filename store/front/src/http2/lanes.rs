@@ -18,7 +18,7 @@ use http_body::{Body as HttpBody, Frame};
 use super::connection::Connection;
 use super::urgency::Urgency;
 use super::work::WorkTimer;
-use crate::body::Body;
+use crate::body::{Body, CutShort};
 
 /// Reset requests on the general path that a connection holds. Further ones are freed without a
 /// time limit, or a client could reset them faster than they are freed.
@@ -179,13 +179,11 @@ struct NextFrame {
 }
 
 impl Future for NextFrame {
-    type Output = (u32, Body, Option<Frame<Bytes>>);
+    type Output = (u32, Body, Option<Result<Frame<Bytes>, CutShort>>);
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let body = self.body.as_mut().expect("polled no more once it is ready");
         let frame = ready!(pin!(body).poll_frame(context));
-        // Response bodies are infallible.
-        let frame = frame.map(|frame| frame.unwrap_or_else(|never| match never {}));
         let body = self.body.take().expect("it was there a moment ago");
         Poll::Ready((self.stream, body, frame))
     }

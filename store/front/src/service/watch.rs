@@ -15,6 +15,7 @@ use std::time::Duration;
 use synod_api::etcdserverpb as pb;
 use synod_api::etcdserverpb::watch_create_request::FilterType;
 use synod_api::etcdserverpb::watch_request::RequestUnion;
+use synod_kv::OpError;
 use synod_kv::watch::{
     EventBatch, StreamId, TAKEN_BACK, WatchFlags, WatchOutput, WatchRefusal, WatchRequest,
 };
@@ -99,16 +100,32 @@ impl Service {
     ) -> Result<(), Status> {
         let waker = self.backend.wakers().register_connection(stream, call);
         let mut share = self.watches_budget.share();
-        while let Some(body) = inbox.next().await? {
+        // Whether the client may send further requests. Without them, the connection still has
+        // events to send.
+        let mut is_inbox_open = true;
+        loop {
+            self.check_damage(stream)?;
+            let reads_requests = is_inbox_open && self.has_room_for_replies(stream);
+            let request = tokio::select! {
+                biased;
+                request = inbox.next(), if reads_requests => request?,
+                () = waker.woken() => continue,
+            };
+            let Some(body) = request else {
+                is_inbox_open = false;
+                continue;
+            };
             self.handle_watch_request(metadata, stream, &mut share, decode(body)?).await?;
             // The node wakes streams only for events, but the request may have queued a reply.
             self.backend.wakers().wake([stream]);
-            while !self.has_room_for_replies(stream) {
-                waker.woken().await;
-            }
         }
-        // Returning would end the stream, but the connection still has events to send.
-        std::future::pending().await
+    }
+
+    /// Fails once an event of this stream has needed a damaged value. etcd's client then resumes
+    /// all watches of the stream after their last events. A watch that is canceled, it gives up.
+    fn check_damage(&self, stream: StreamId) -> Result<(), Status> {
+        let has_met_damage = self.backend.store().write().hub().has_met_damage(stream);
+        if has_met_damage { Err(OpError::Unreadable.into()) } else { Ok(()) }
     }
 
     /// Alternates between sending the responses of a stream and handling its requests.
@@ -130,6 +147,7 @@ impl Service {
             for payload in payloads {
                 outbox.send(payload).await;
             }
+            self.check_damage(stream)?;
             if !is_inbox_open {
                 if !has_more {
                     waker.woken().await;
@@ -192,17 +210,23 @@ impl Service {
                 break;
             }
             let Some(output) = hub.poll(stream) else { break };
+            // Any later response could let the client resume after the event that it has missed.
+            if hub.has_met_damage(stream) {
+                break;
+            }
             if let WatchOutput::Events { batches, .. } = &output {
                 bytes += batches.iter().map(|batch| batch.bytes.len()).sum::<usize>();
             }
             taken.push(output);
         }
         // A stream that waits for the disk is woken when its values are read.
-        let has_more = !waits && hub.has_more(stream);
+        let has_met_damage = hub.has_met_damage(stream);
+        let has_more = !waits && !has_met_damage && hub.has_more(stream);
         let lagging = hub.is_lagging();
         drop(store);
-        // The handler may have stopped reading requests until there is room for their replies.
-        if was_full {
+        // The handler may have stopped reading requests until there is room for their replies. It
+        // also ends the stream after damage.
+        if was_full || has_met_damage {
             self.backend.wakers().wake_for_room(stream);
         }
         // Watchers that lag behind catch up only when the node runs.

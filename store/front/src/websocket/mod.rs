@@ -8,6 +8,7 @@
 mod handshake;
 
 use std::convert::Infallible;
+use std::future::ready;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -130,8 +131,9 @@ fn request_in(message: Message) -> Result<Option<Bytes>, Error> {
 /// The JSON objects of the gateway's response. Each frame of its body is one object.
 fn json_objects(response: Response<Body>) -> impl Stream<Item = Bytes> {
     let is_refused = !response.status().is_success();
-    response.into_body().into_data_stream().map(move |line: Result<Bytes, Infallible>| {
-        let Ok(line) = line;
+    // A stream that is cut short has sent its error as the last object.
+    let lines = response.into_body().into_data_stream().filter_map(|line| ready(line.ok()));
+    lines.map(move |line| {
         let object = line.slice_ref(line.trim_ascii_end());
         if is_refused {
             // There is no HTTP status any more, so a refusal looks like an error within the stream.
