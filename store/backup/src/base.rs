@@ -31,6 +31,29 @@ const PARTS_MAX: usize = 3;
 /// The pause before a failed upload is repeated.
 const RETRY: Duration = Duration::from_secs(2);
 
+/// The longest pause between failed bases that have uploaded parts in vain.
+const WASTEFUL_PAUSE_MAX: Duration = Duration::from_secs(1800);
+/// The longest pause between failed bases that have uploaded nothing, as during an outage of the
+/// bucket.
+const FREE_PAUSE_MAX: Duration = Duration::from_secs(4);
+
+/// The time in which no base is begun, because the last one has failed.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct BasePause {
+    /// The host's uptime at the end of the pause.
+    pub(crate) until: Duration,
+    duration: Duration,
+}
+
+impl BasePause {
+    /// The pause after another failure, at the uptime `now`. It is twice as long as the last one.
+    pub(crate) fn after_failure(self, now: Duration, wasted_bytes: u64) -> BasePause {
+        let limit = if wasted_bytes > 0 { WASTEFUL_PAUSE_MAX } else { FREE_PAUSE_MAX };
+        let duration = (self.duration * 2).clamp(RETRY, limit);
+        BasePause { until: now + duration, duration }
+    }
+}
+
 /// A base whose parts are all in the bucket.
 #[derive(Clone)]
 pub(crate) struct Base {
@@ -137,7 +160,7 @@ async fn put(
     let started = backup.host.uptime();
     loop {
         let outcome = bucket.put(&name, &sealed).await;
-        if let Some(bytes) = backup.record(Activity::Base, outcome.clone()) {
+        if let Some(bytes) = backup.record(Activity::Part, outcome.clone()) {
             let mut health = backup.health.lock();
             health.uploaded_bytes += bytes;
             *health.base_bytes.get_or_insert(0) += bytes;

@@ -15,7 +15,10 @@ const BEHIND: Duration = Duration::from_secs(3);
 pub(crate) enum Activity {
     /// Uploads of changes, and the session as a whole. `end_session` needs it to come first.
     Changes,
+    /// From the failure of a base until a whole base is uploaded. It must come second.
     Base,
+    /// The upload of one file of a base.
+    Part,
     /// From the loss of an object until the next base.
     Repair,
     Audit,
@@ -56,7 +59,7 @@ pub struct Health {
     /// Why the bucket's client could not be created. Only a restart clears it.
     misconfiguration: Option<Error>,
     /// The current failure of each [`Activity`], in the order of its variants.
-    errors: [Option<Error>; 5],
+    errors: [Option<Error>; 6],
 }
 
 impl Health {
@@ -123,12 +126,18 @@ impl Health {
     }
 
     /// Records the error that has ended a session. The session's other activities have ended with
-    /// it, so their errors are cleared.
+    /// it, so their errors are cleared. A base that has failed is still missing.
     pub(crate) fn end_session(&mut self, error: Error) {
         self.revision = 0;
         self.base_bytes = None;
-        self.errors[Activity::Base as usize..].fill(None);
+        self.errors[Activity::Part as usize..].fill(None);
         self.record::<()>(Activity::Changes, Err(error));
+    }
+
+    /// Records that the upload of a base has ended. Returns how many bytes it has uploaded.
+    pub(crate) fn end_base(&mut self) -> u64 {
+        self.errors[Activity::Part as usize] = None;
+        self.base_bytes.take().unwrap_or(0)
     }
 
     /// Records that this member is no longer the uploader. The counters stay.

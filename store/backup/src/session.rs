@@ -17,6 +17,7 @@ use synod_kv::snapshot::FrozenStore;
 use tokio::sync::{Notify, watch};
 
 use crate::audit::{self, Audit};
+use crate::base::BasePause;
 use crate::catalog::Scope;
 use crate::chain::Chain;
 use crate::envelope::{Compression, Metadata};
@@ -242,7 +243,13 @@ impl<'a, S: Source> Session<'a, S> {
         let is_base_due = self.chain.borrow().is_base_due(self.tracker.age(), options);
         // The hole is where an audit has found an object lost. A base before it would be useless.
         let is_past_hole = cut.at.index >= self.tracker.hole.get();
-        if is_base_due && is_past_hole && !self.is_base_in_progress.get() {
+        if self.is_base_in_progress.get() {
+            return Ok(());
+        }
+        if !is_base_due {
+            // A base that was reported as failed may have reached the bucket after all.
+            self.backup.record(Activity::Base, Ok(()));
+        } else if is_past_hole && started >= self.tracker.base_pause.get().until {
             let state = self.freeze().await?;
             // An object of changes must end exactly at the base, so that the next one continues
             // both the old chain and the new base.
@@ -390,6 +397,12 @@ impl<'a, S: Source> Session<'a, S> {
             let PendingBase { store, object, metadata } =
                 self.pending_base.take().expect("a state comes with the notification");
             let outcome = base::upload(self.backup, &self.bucket, object, metadata, store).await;
+            let uploaded_bytes = self.backup.health.lock().end_base();
+            let now = self.backup.host.uptime();
+            self.tracker.base_pause.update(|pause| match outcome {
+                Ok(_) => BasePause::default(),
+                Err(_) => pause.after_failure(now, uploaded_bytes),
+            });
             match self.backup.record(Activity::Base, outcome) {
                 Some(base) if base.object.to.index >= self.tracker.hole.get() => {
                     let revision = base.object.to.revision;
@@ -406,9 +419,8 @@ impl<'a, S: Source> Session<'a, S> {
                 }
                 // Changes after this base were lost meanwhile, so it does not lead to the tip.
                 Some(_) => {}
-                None => self.backup.host.sleep(POLL_MAX).await,
+                None => {}
             }
-            self.backup.health.lock().base_bytes = None;
             self.is_base_in_progress.set(false);
         }
     }

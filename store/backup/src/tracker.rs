@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use synod_core::{Index, mutant};
 
+use crate::base::BasePause;
 use crate::host::Source;
 use crate::ledger::{BackupLedger, Checkpoint};
 use crate::mutants::Mutant;
@@ -30,6 +31,8 @@ pub(crate) struct Tracker<'a, S> {
     /// The lowest index at which a base can still lead to the newest state, after an audit has
     /// found an object lost; 0 if none was lost. Checkpoints pass it on to the next leader.
     pub(crate) hole: Cell<Index>,
+    /// The pause after failed bases. It outlasts a session, which any error may end.
+    pub(crate) base_pause: Cell<BasePause>,
     /// The cluster's age at the previous leader's last checkpoint.
     inherited_age: Duration,
     /// The host's uptime when this leader took over.
@@ -53,6 +56,7 @@ impl<'a, S: Source> Tracker<'a, S> {
             backup,
             source,
             hole: Cell::new(hole),
+            base_pause: Cell::default(),
             inherited_age: age,
             started: backup.host.uptime(),
         })
@@ -99,9 +103,15 @@ impl<'a, S: Source> Tracker<'a, S> {
         let was_behind = last.is_some_and(|last| !last.lag.is_zero());
         let period = CHECKPOINT_INTERVAL_MAX.min(options.retention / 2);
         let is_overdue = last.is_none_or(|last| age >= last.age + period);
-        let is_first_tick = age - self.inherited_age < TICK;
+        // The next leader continues from the age in the last checkpoint. If no leader lasted for
+        // a whole period, the age would stand still, and nothing would expire. So each leader
+        // records at least half of its time, with checkpoints at doubling intervals.
+        let tenure = age - self.inherited_age;
+        let recorded =
+            last.map_or(Duration::ZERO, |last| last.age.saturating_sub(self.inherited_age));
+        let is_age_behind = tenure >= recorded * 2;
 
-        if is_first_tick || is_overdue || was_behind != is_behind || needs_commit_times {
+        if is_age_behind || is_overdue || was_behind != is_behind || needs_commit_times {
             // A stored lag of zero means that the backup keeps up.
             let lag =
                 if is_behind { health.lag().max(Duration::from_millis(1)) } else { Duration::ZERO };
