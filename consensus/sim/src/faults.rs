@@ -92,6 +92,7 @@ kinds! {
     WitnessDeleted "witness-deleted" "The witness's object is deleted.",
     WitnessPutBack "witness-put-back" "An older copy of the witness's object is put back.",
     WitnessMoved "witness-moved" "A member restarts with another witness, or with none.",
+    CombinedDamage "combined-damage" "In the end, files of all members are damaged, beside compactions, comparisons, transfers, restarts and a full volume. Each value keeps a copy.",
 }
 
 /// The kinds that are an operator's accidents with a data directory.

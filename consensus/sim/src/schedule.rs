@@ -35,6 +35,7 @@ pub(crate) fn schedule(rng: &mut Rng, plan: &Plan) -> Vec<Planned> {
         // change the plans of existing seeds.
         let forks_only_if_used = kind.is_accident()
             || kind.needs_witness()
+            || kind == FaultKind::CombinedDamage
             || matches!(kind, FaultKind::Decay | FaultKind::ReadError | FaultKind::NearlyFull);
         if forks_only_if_used && !plan.faults.has(kind) {
             continue;
@@ -245,6 +246,7 @@ pub(crate) fn fault(kind: FaultKind, rng: &mut Rng, plan: &Plan) -> Option<Fault
         | FaultKind::WitnessPutBack
         | FaultKind::WitnessMoved => Some(Fault::Witness { target, lasts, draw }),
         FaultKind::Bandwidth
+        | FaultKind::CombinedDamage
         | FaultKind::MissedRestore
         | FaultKind::VolumeSnapshots
         | FaultKind::MissingHint

@@ -140,6 +140,10 @@ pub trait Subject: Sized + 'static {
         None
     }
 
+    /// From now on no client reads, so a state machine may start although its own files are
+    /// damaged, as a server does.
+    fn expect_damage(&mut self) {}
+
     /// The mutants of the state machine.
     #[must_use]
     fn mutants() -> Vec<Mutant> {
@@ -159,14 +163,18 @@ pub struct FileUsage {
     pub waiting: u64,
 }
 
-/// A command of the trials with a nearly full volume. Keys are named by numbers, which the subject
-/// must map to keys that no client uses.
+/// A command of the trials with a nearly full volume or damaged files. Keys are named by numbers,
+/// which the subject must map to keys that no client uses.
 #[derive(Clone, Copy, Debug)]
 pub enum SpaceCommand {
     /// Writes an incompressible value. The fields are the key, and the value's length in bytes.
     Put(u64, u64),
     /// Deletes a key.
     Delete(u64),
+    /// Deletes the keys from the first number to before the second.
+    DeleteRange(u64, u64),
+    /// Deletes a key in a transaction that must read its value.
+    Compare(u64),
     /// Drops the history.
     Compact,
     /// Clears a member's disk space alarm.

@@ -166,6 +166,9 @@ pub fn draw<S: Subject>(
     if !properties.is_repairable || stays_alone {
         faults = faults.without(FaultKind::Decay);
     }
+    if !properties.is_repairable {
+        faults = faults.without(FaultKind::CombinedDamage);
+    }
     if !properties.has_one_order {
         faults = faults.without(FaultKind::ReadError);
     }
@@ -331,6 +334,12 @@ fn draw_fault_kinds(rng: &mut Rng, intensity: Intensity, allowed: FaultSet, seed
         FaultKind::ALL.iter().copied().filter(|kind| !kind.is_accident() && !kind.needs_witness())
     {
         let is_drawn = match (intensity, kind) {
+            // This trial replaces all others, so few seeds have it, unless it is one of a few kinds
+            // that were asked for.
+            (_, FaultKind::CombinedDamage) => {
+                let is_named = allowed.kinds().count() < FaultKind::ALL.len() / 2;
+                is_named || crate::machine::mix(12, seed).is_multiple_of(12)
+            }
             (Intensity::Calm, _) => false,
             // These two kinds rule out the permanent loss of members, so even a full seed may lack
             // them. They share one hash, so only a third of the seeds has either.
@@ -506,6 +515,7 @@ pub fn long_life<S: Subject>(
         FaultKind::OlderRelease,
         FaultKind::Decay,
         FaultKind::ReadError,
+        FaultKind::CombinedDamage,
     ];
     plan.faults = for_short_runs
         .into_iter()

@@ -55,7 +55,7 @@ fn any_bit(bytes: &Range<usize>, rng: &mut Rng) -> usize {
 }
 
 /// Flips a bit of a file, truncates it, or deletes it.
-fn spoil(disk: &SimDisk, (name, length): &(String, usize), rng: &mut Rng) {
+pub(super) fn spoil(disk: &SimDisk, (name, length): &(String, usize), rng: &mut Rng) {
     match rng.below(3) {
         0 => disk.flip(name, rng.below(*length as u64 * 8) as usize),
         1 => disk.truncate(name, (rng.below(*length as u64) as usize) >> rng.below(6)),
@@ -314,7 +314,7 @@ impl<S: Subject> World<S> {
     }
 
     /// Damages the log of a running replica, whose scrub must find that.
-    fn decay_while_running(&mut self, id: NodeId, rng: &mut Rng) {
+    pub(super) fn decay_while_running(&mut self, id: NodeId, rng: &mut Rng) {
         let is_idle = self.paused(id).is_none()
             && self.node(id).running.as_ref().is_some_and(|running| running.storage.is_idle());
         let mut batches = self.stored_batches(id);

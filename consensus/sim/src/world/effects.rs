@@ -118,6 +118,10 @@ impl<S: Subject> World<S> {
                 break;
             }
         }
+        // Reads take no time here, so a batch that waits for one has met damage.
+        if self.node(id).running.as_ref().is_some_and(|running| running.replica().awaits_read()) {
+            self.start_due_repairs(&[id]);
+        }
         self.start_workers(id);
         self.ask_for_wake_up(id);
         self.serve_waiting_reads(id);

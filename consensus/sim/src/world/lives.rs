@@ -362,11 +362,6 @@ impl<S: Subject> World<S> {
         let error = halt.to_string();
         let is_unknown = match halt {
             Halt::UnknownCommand { .. } => true,
-            // The server reopens its directory.
-            Halt::Unreadable { .. } if node.is_decayed && node.disk.died_at().is_none() => {
-                self.crash(id, None, self.plan.election / 4);
-                return;
-            }
             Halt::Unreadable { .. } => false,
             Halt::Restore { source, .. } => source.kind() == std::io::ErrorKind::Unsupported,
         };

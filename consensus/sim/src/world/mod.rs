@@ -46,6 +46,7 @@ mod accidents;
 mod applicants;
 mod callers;
 mod connections;
+mod damage_trials;
 mod dead_machines;
 mod decay;
 mod disks;

@@ -123,7 +123,9 @@ impl<S: Subject> World<S> {
         if self.violation.is_none()
             && let Some(core) = core
         {
-            if self.plan.witness_delay.is_some() {
+            if self.has_damage_trial(&core) {
+                self.run_damage_trial();
+            } else if self.plan.witness_delay.is_some() {
                 self.run_witness_trials();
             } else {
                 self.run_trials(&core);

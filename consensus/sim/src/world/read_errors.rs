@@ -115,13 +115,8 @@ impl<S: Subject> World<S> {
         if parts.is_empty() {
             return;
         }
-        for (name, range) in &parts {
-            let offset = rng.between(range.start, range.end - 1) as usize;
-            if rng.chance(0.5) {
-                disk.make_unreadable(name, offset)
-            } else {
-                disk.flip(name, offset * 8)
-            }
+        for part in &parts {
+            part.damage(&disk, rng);
         }
         self.note_read_error(
             id,
@@ -169,7 +164,7 @@ impl<S: Subject> World<S> {
         Some(running.storage.kept().snapshot)
     }
 
-    fn own_files(&mut self, id: NodeId) -> Option<&mut dyn OwnFiles> {
+    pub(super) fn own_files(&mut self, id: NodeId) -> Option<&mut dyn OwnFiles> {
         self.node(id).running.as_mut()?.member.machine_mut().inner.own_files()
     }
 
@@ -244,6 +239,8 @@ impl<S: Subject> World<S> {
         }
         if self.repairs_own_files(id) {
             self.schedule_repair_step(id);
+        } else if effects.has_ended {
+            self.judge_repair(id, false);
         }
         for (to, message) in effects.messages {
             self.send(id, to, Envelope::Service(message));

@@ -29,7 +29,7 @@ const KEY_BYTES: u64 = 64;
 const WRITES_CONTINUE: &str = "writes continue when there is room";
 
 /// Why the trials have ended early.
-enum TrialEnd {
+pub(super) enum TrialEnd {
     /// The run lacks what the next step needs, such as a running member with files of values.
     Unsuited,
     /// A violation has been reported.
@@ -161,13 +161,13 @@ impl<S: Subject> World<S> {
         self.nodes[id.0 as usize - 1].running.as_ref().ok_or(TrialEnd::Unsuited)
     }
 
-    fn usage(&self, id: NodeId) -> Result<FileUsage, TrialEnd> {
+    pub(super) fn usage(&self, id: NodeId) -> Result<FileUsage, TrialEnd> {
         S::file_usage(&self.running(id)?.replica().machine().inner).ok_or(TrialEnd::Unsuited)
     }
 
     /// Limits the free space of a member's data volume to the size of its snapshot, a margin of a
     /// quarter, and `bytes`.
-    fn limit_free_space(&mut self, id: NodeId, bytes: u64) -> Result<(), TrialEnd> {
+    pub(super) fn limit_free_space(&mut self, id: NodeId, bytes: u64) -> Result<(), TrialEnd> {
         let snapshot = self.running(id)?.replica().snapshot().ok_or(TrialEnd::Unsuited)?;
         let free = snapshot.bytes * 5 / 4 + bytes;
         self.node(id).disk.limit_data_volume(free);

@@ -79,7 +79,7 @@ impl<S: Subject> World<S> {
     }
 
     /// Gives all members one witness, and removes all voters but two, which it returns.
-    fn form_pair(&mut self) -> Option<[NodeId; 2]> {
+    pub(super) fn form_pair(&mut self) -> Option<[NodeId; 2]> {
         self.carriers.heal();
         // Requests from the time of the faults may still change the voters or the witness.
         let is_late = |event: &Event<S>| matches!(event, Event::Witness(_) | Event::Arrive { .. });

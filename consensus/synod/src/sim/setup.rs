@@ -67,7 +67,7 @@ impl Setup {
             || self.present.storage == Storage::Files
             || setup.varies_initial_state();
         let is_left_out = |kind: &FaultKind| match kind {
-            Byzantine | OlderRelease => true,
+            Byzantine | OlderRelease | FaultKind::CombinedDamage => true,
             // The simulator copies a process by repeating its run, which a user's state machine may
             // not allow.
             Revert => true,

@@ -122,6 +122,11 @@ const AIMS: &[Aim] = &[
         mutants: &[("node", "admits-clones")],
     },
     Aim {
+        flags: "--faults combined-damage --nodes 3 --seconds 1",
+        conditions: &[NO_DETECTOR],
+        mutants: &[("store", "scrub-skips-snapshot-files batch-skips-repair repair-ignores-room")],
+    },
+    Aim {
         flags: "--faults crash-point,snapshots --nodes 1 --seconds 5",
         conditions: &[DENSE_FAULTS, FREQUENT_SNAPSHOTS],
         mutants: &[("log", "log-removes-first")],

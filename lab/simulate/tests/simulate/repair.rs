@@ -136,6 +136,31 @@ fn read_errors(sim: &Simulator, nodes: u64) {
     assert!(repaired > 0, "{nodes} members");
 }
 
+/// Runs the first seeds with the trial of combined damage.
+fn combined_damage(sim: &Simulator, options: RunOptions) {
+    let faults = FaultSet::parse("combined-damage,snapshots").expect("they exist");
+    let options = RunOptions { faults, safety: Duration::from_secs(1), ..options };
+    let mut healed = 0;
+    for (done, seed) in (1..).zip(0..) {
+        let outcome = sim.run(seed, &options, Recorder::default()).expect("it was drawn");
+        assert_eq!(outcome.violation, None, "seed {seed}");
+        healed += outcome.counts.repaired;
+        if crate::is_enough(done, 30, healed > 0) {
+            break;
+        }
+    }
+    assert!(healed > 0);
+}
+
+/// A pair with a witness heals from damage on both members.
+#[test]
+fn a_pair_heals_from_combined_damage() {
+    combined_damage(
+        RAFT,
+        RunOptions { has_witness: true, nodes: Some(2), ..RunOptions::default() },
+    );
+}
+
 /// Makes a follower's values unreadable, and cuts its power after `syncs` syncs of its directory in
 /// its next run. Returns whether the run needs that many syncs.
 ///
@@ -169,7 +194,8 @@ fn cut_power_in_repair_of_values(sim: &Simulator, syncs: u64) -> bool {
     let follower = if world.leader() == Some(NodeId(1)) { NodeId(2) } else { NodeId(1) };
     world.stop_for_damage(follower, election / 10);
     let (name, _) = values(&world, follower).expect("a snapshot has stored values");
-    world.disk(follower).make_unreadable(&name, 0);
+    // The first block follows a header of 12 bytes.
+    world.disk(follower).make_unreadable(&name, 12);
     let trap = Trap { skip: syncs, only: Some(Call::SyncDir), effect: Effect::CutAfter };
     world.disk(follower).arm(trap);
     world.run_for(election * 8);
@@ -216,6 +242,13 @@ macro_rules! tests {
             fn read_errors_are_repaired() {
                 super::read_errors($simulator, 1);
                 super::read_errors($simulator, 3);
+            }
+
+            /// Damage on all members heals beside compactions, comparisons, transfers and a full
+            /// volume.
+            #[test]
+            fn combined_damage_heals() {
+                super::combined_damage($simulator, super::RunOptions { nodes: Some(3), ..Default::default() });
             }
 
             /// Damage on any number of replicas, among all other faults, loses nothing and is

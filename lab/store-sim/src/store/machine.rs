@@ -1,12 +1,11 @@
 //! The production store as a simulated state machine, of the current release or of an older one.
 
 use std::io;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_core::repair::LogNeed;
+use synod_core::repair::{BatchData, LogNeed};
 use synod_core::{
     Audience, Command, Index, Level, Machine, Merging, NodeId, Order, ReadJob, SnapshotRef, Stamp,
     Time, Tuning, Vector,
@@ -17,7 +16,7 @@ use synod_kv::values::{Files, Options};
 use synod_kv::{OpError, Store, linked};
 use synod_node::Application;
 use synod_sim::machine::{Auditable, Converter, mix};
-use synod_sim::own_files::{OwnFiles, RepairEffects};
+use synod_sim::own_files::{FilePart, OwnFiles, RepairEffects};
 use synod_sim::subject::{Disk, FileUsage, Start};
 
 use super::ask::{LIST_END, first_pair, page_start};
@@ -37,6 +36,8 @@ pub struct SimulatedStore {
     /// with other settings.
     storage: Storage,
     repair: RepairHost,
+    /// Whether it starts although some of its values are damaged.
+    pub(super) starts_with_damage: bool,
     /// The prefix of a quota that a write has exceeded.
     pub(super) exceeded_quota: Option<Bytes>,
 }
@@ -84,6 +85,7 @@ impl SimulatedStore {
             has_applied: false,
             storage,
             repair: RepairHost::default(),
+            starts_with_damage: false,
             exceeded_quota: None,
         }
     }
@@ -109,7 +111,11 @@ impl SimulatedStore {
             cache_bytes_min: 1 << 10,
             are_linked,
         };
-        self.store.keep_values_in(Files::open(disk, options)?);
+        let files = Files::open(disk, options)?;
+        if self.starts_with_damage {
+            files.rely_on_peers();
+        }
+        self.store.keep_values_in(files);
         Ok(())
     }
 
@@ -142,6 +148,10 @@ impl SimulatedStore {
         if self.store.may_sweep() {
             let _ = files.sweep();
         }
+    }
+
+    fn knows_of_damage(&self) -> bool {
+        self.store.values().has_damage() || self.store.values().awaits_snapshot()
     }
 
     /// Whether any key is attached to this lease.
@@ -242,7 +252,9 @@ impl Machine for SimulatedStore {
         self.repair.note_snapshot(&self.store);
         // A server finds damage when a client reads the value, and answers with an error; the
         // clients here expect none.
-        self.store.verify_values()?;
+        if !self.starts_with_damage {
+            self.store.verify_values()?;
+        }
         if self.is_older && self.store.level() > Level::UNANNOUNCED {
             return Err(io::ErrorKind::Unsupported.into());
         }
@@ -257,6 +269,10 @@ impl Tuning for SimulatedStore {
 
     fn prefetch(&mut self, batch: &[Command]) -> Option<ReadJob> {
         self.store.prefetch(batch)
+    }
+
+    fn batch_data(&self) -> BatchData {
+        self.store.batch_data()
     }
 
     fn wants_snapshot(&mut self) -> bool {
@@ -302,7 +318,7 @@ impl Application for SimulatedStore {
 }
 
 impl OwnFiles for SimulatedStore {
-    fn parts(&mut self, after: Option<Index>) -> Vec<(String, Range<u64>)> {
+    fn parts(&mut self, after: Option<Index>) -> Vec<FilePart> {
         self.repair.parts(&self.store, after)
     }
 
@@ -311,14 +327,18 @@ impl OwnFiles for SimulatedStore {
         while let Some((number, _)) = self.store.values().scrub(last, &mut |_| true) {
             last = number;
         }
-        self.store.values().has_damage()
+        self.knows_of_damage()
     }
 
     fn is_repairing(&self) -> bool {
-        self.repair.is_busy() || self.store.values().has_damage()
+        self.repair.is_busy() || self.knows_of_damage()
     }
 
     fn step(&mut self, now: Time, interval: Duration, peers: &[NodeId]) -> RepairEffects {
+        // A repair waits for the deletion of the files that it has replaced.
+        if self.has_applied && self.knows_of_damage() {
+            self.tend_now();
+        }
         self.repair.step(&mut self.store, now, interval, peers)
     }
 

@@ -19,7 +19,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use synod_core::{CommandId, NodeId, Order, Rng, Time};
 use synod_kv::auth::AuthOp;
-use synod_kv::op::{Alarm, AlarmAction, AlarmKind, DeleteRange, Op, Put};
+use synod_kv::op::{
+    Alarm, AlarmAction, AlarmKind, Compare, CompareResult, CompareTarget, DeleteRange, Op, Put,
+    Txn, TxnOp,
+};
 use synod_sim::family::Consistency;
 use synod_sim::mutants::Mutant;
 use synod_sim::oracle::Judged;
@@ -49,6 +52,8 @@ pub struct StoreSubject {
     workload: Workload,
     watchers: StoreWatchers,
     leases: LeaseOracle,
+    /// See [`Subject::expect_damage`].
+    expects_damage: bool,
 }
 
 impl Subject for StoreSubject {
@@ -63,11 +68,18 @@ impl Subject for StoreSubject {
             workload: Workload::new(plan),
             watchers: StoreWatchers::new(plan.watchers),
             leases: LeaseOracle::new(plan),
+            expects_damage: false,
         }
     }
 
     fn machine(&self, start: Start) -> SimulatedStore {
-        SimulatedStore::new(self.order, self.formats, start)
+        let mut machine = SimulatedStore::new(self.order, self.formats, start);
+        machine.starts_with_damage = self.expects_damage;
+        machine
+    }
+
+    fn expect_damage(&mut self) {
+        self.expects_damage = true;
     }
 
     fn attach(
@@ -168,6 +180,22 @@ impl Subject for StoreSubject {
             }
             SpaceCommand::Delete(key) => {
                 Op::DeleteRange(DeleteRange { key: name(key), ..DeleteRange::default() })
+            }
+            SpaceCommand::DeleteRange(first, end) => Op::DeleteRange(DeleteRange {
+                key: name(first),
+                range_end: name(end),
+                prev_kv: false,
+            }),
+            SpaceCommand::Compare(key) => {
+                let compare = Compare {
+                    key: name(key),
+                    range_end: Bytes::new(),
+                    result: CompareResult::Greater,
+                    target: CompareTarget::Value("0".into()),
+                };
+                let delete = DeleteRange { key: name(key), ..DeleteRange::default() };
+                let success = vec![TxnOp::DeleteRange(delete)];
+                Op::Txn(Txn { compare: vec![compare], success, failure: Vec::new() })
             }
             SpaceCommand::Compact => Op::Compact { revision: machine.store.revision() },
             SpaceCommand::Disarm(id) => {

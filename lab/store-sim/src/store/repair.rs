@@ -6,14 +6,13 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_core::{Index, NodeId, Time};
 use synod_kv::Store;
 use synod_kv::repair::{Effect, Job, ValueRepair};
-use synod_sim::own_files::RepairEffects;
+use synod_sim::own_files::{FilePart, RepairEffects};
 
 /// The host of one store's repair.
 #[derive(Default)]
@@ -36,14 +35,10 @@ impl RepairHost {
         revisions.insert(store.applied(), store.revision());
     }
 
-    /// Returns the blocks that a fault may damage, as file names and byte ranges. With `after`, it
+    /// Returns the blocks that a fault may damage. With `after`, it
     /// returns only blocks that were written after the snapshot at that position, and expects from
     /// then on that their repair succeeds.
-    pub(super) fn parts(
-        &mut self,
-        store: &Store,
-        after: Option<Index>,
-    ) -> Vec<(String, Range<u64>)> {
+    pub(super) fn parts(&mut self, store: &Store, after: Option<Index>) -> Vec<FilePart> {
         let revision = |at| {
             self.revisions.borrow().range(..=at).next_back().map_or(-1, |(_, revision)| *revision)
         };
@@ -52,9 +47,9 @@ impl RepairHost {
         // too.
         let mut previous_revision = 0;
         let mut parts = Vec::new();
-        for (name, range, last) in store.values().blocks() {
+        for (file, range, last) in store.values().blocks() {
             if self.logged_after.is_none_or(|snapshot| previous_revision > snapshot) {
-                parts.push((name, range));
+                parts.push(FilePart { file, range, revisions: previous_revision..=last.main });
             }
             previous_revision = last.main;
         }
@@ -83,8 +78,10 @@ impl RepairHost {
         for (from, message) in self.inbox.drain(..) {
             repair.receive(now, store, from, message).expect("a store has encoded it");
         }
+        let was_active = repair.is_active();
         repair.tick(now, store, peers);
-        let mut effects = RepairEffects::default();
+        let has_ended = was_active && !repair.is_active();
+        let mut effects = RepairEffects { has_ended, ..RepairEffects::default() };
         while let Some(effect) = repair.next_effect() {
             match effect {
                 Effect::Send(to, message) => effects.messages.push((to, message)),
