@@ -89,7 +89,8 @@ class Cluster:
         self.rig = rig
         created = self.command("create", **settings)
         self.members = [Member(self, number, **fields) for number, fields in enumerate(created["members"])]
-        self.tls_flags = [f"--{flag}={file}" for flag, file in created.get("tls", {}).items()]
+        self.tls_files: dict[str, str] = created.get("tls", {})
+        self.tls_flags = [f"--{flag}={file}" for flag, file in self.tls_files.items()]
         self.tls: ssl.SSLContext | None = None
         if files := created.get("tls"):
             self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

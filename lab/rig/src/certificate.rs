@@ -103,6 +103,8 @@ pub(crate) struct Security {
     pub(crate) http: Arc<rustls::ClientConfig>,
     tls: Tls,
     authority: Authority,
+    /// The hosts that `certificate` is for.
+    hosts: Vec<String>,
 }
 
 impl Security {
@@ -125,12 +127,23 @@ impl Security {
         };
         let grpc = Arc::new(open(&["h2"])?);
         let http = open(&["http/1.1"])?.current();
-        Ok(Some(Security { certificate, grpc, http, tls, authority }))
+        let hosts = hosts.iter().map(|host| (*host).to_owned()).collect();
+        Ok(Some(Security { certificate, grpc, http, tls, authority, hosts }))
     }
 
     /// Writes a further certificate into `directory`, which is also for this host name.
     pub(crate) fn certify(&self, name: &str, directory: &Path) -> Result<Certificate> {
         self.authority.certify(&[name, HOST], directory)
+    }
+
+    /// Replaces the cluster's certificate and key. As with most tools, the two files change one
+    /// after the other.
+    pub(crate) fn rotate(&self) -> Result<()> {
+        let hosts: Vec<&str> = self.hosts.iter().map(String::as_str).collect();
+        let Certificate { file, key, .. } = &self.certificate;
+        let new = self.authority.certify(&hosts, &file.with_file_name("next"))?;
+        let replace = || fs::rename(&new.key, key).and_then(|()| fs::rename(&new.file, file));
+        replace().with_context(|| format!("cannot replace {}", file.display()))
     }
 
     /// The flags of a member with this certificate.

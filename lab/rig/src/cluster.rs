@@ -284,6 +284,14 @@ impl Cluster {
         self.security.as_ref().map(|security| &security.certificate)
     }
 
+    /// Replaces that certificate and its key by new ones from the same CA, in the same files.
+    ///
+    /// # Errors
+    /// If the cluster has no TLS, or the files cannot be written.
+    pub fn rotate_certificate(&self) -> Result<()> {
+        self.security.as_ref().context("the cluster has no TLS")?.rotate()
+    }
+
     /// A client with the cluster's TLS for another server, which has the cluster's certificate.
     #[must_use]
     pub fn http(&self, address: SocketAddr) -> http::Client {

@@ -70,6 +70,8 @@ enum Command {
     CutOneWay { from: usize, to: usize },
     /// Delays each sync of a running member by so many seconds, until it exits.
     SlowDisk { member: usize, seconds: f64 },
+    /// Replaces the certificate and the key of a cluster with TLS, in their files.
+    RotateCertificate,
     /// Heals all links.
     Heal,
     /// Replaces the conditions of the network between machines.
@@ -246,6 +248,7 @@ impl Session {
                 self.slow_disks.borrow_mut().push(slow);
             }
             Command::Network { conditions } => self.cluster.set_conditions(conditions)?,
+            Command::RotateCertificate => self.cluster.rotate_certificate()?,
             Command::Heal => self.cuttable()?.heal(),
         }
         Ok(json!({}))

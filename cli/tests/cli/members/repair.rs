@@ -24,8 +24,12 @@ pub(super) fn write(cluster: &Cluster, key: &str, value: &str) -> i64 {
 
 /// Three members, each with a log, a snapshot, and a file of values that the snapshot names.
 fn filled(flag: &str) -> Cluster {
-    let flags = ["--snapshot-count=1", "--snapshot-bytes=2400000", "--value-cache-bytes=0", flag];
-    let cluster = Cluster::start(3, &flags);
+    filled_with(&[flag])
+}
+
+fn filled_with(more: &[&str]) -> Cluster {
+    let flags = ["--snapshot-count=1", "--snapshot-bytes=2400000", "--value-cache-bytes=0"];
+    let cluster = Cluster::start(3, &[&flags, more].concat());
     (0..KEYS).for_each(|number| _ = write(&cluster, &format!("k{number}"), &value(number)));
     let has_checkpoint =
         |member| files(member, "log-").iter().all(|log| find(log, &value(0)[..32]).is_none());
@@ -148,7 +152,7 @@ fn the_scrub_repairs_running_members() {
 }
 
 /// Of three files with a dictionary, one loses a copy of it, and one loses both. The first member
-/// repairs itself while it runs, and the second gets a peer's state.
+/// uses the other copy, and the second gets the values from a peer.
 #[test]
 fn damaged_dictionaries_are_repaired() {
     let cluster = Cluster::start(
@@ -214,18 +218,70 @@ fn one_copy_is_enough_and_none_is_reported() {
     }
 }
 
-/// A committed transaction compares a value that one member cannot read: that member takes a peer's
-/// state.
+/// Commits a transaction that needs the value of `k0`, and overwrites it.
+fn replace_first_value(member: &Member) {
+    let compare = json!({ "key": base64("k0"), "target": "VALUE", "value": base64(value(0)) });
+    let put = json!({ "key": base64("k0"), "value": base64(value(0)) });
+    let txn = json!({ "compare": [compare], "success": [{ "request_put": put }] });
+    until("it is committed", || member.client().call("/v3/kv/txn", &txn).is_ok());
+}
+
+/// A committed transaction compares a value that one member cannot read: that member waits for a
+/// copy of the value, and keeps its state.
 #[test]
-fn a_command_that_needs_a_damaged_value() {
+fn a_command_waits_for_a_damaged_value() {
     let cluster = filled("--scrub-bytes-per-second=0");
     spoil(&cluster.members[2], "values-", "changed");
-    let compare = json!({ "key": base64("k0"), "target": "VALUE", "value": base64(value(0)) });
-    let txn =
-        json!({ "compare": [compare], "success": [{ "request_put": { "key": base64("equal") } }] });
-    until("it is committed", || cluster.members[0].client().call("/v3/kv/txn", &txn).is_ok());
-    cluster.members[2].await_log("the files are repaired");
+    replace_first_value(&cluster.members[0]);
     is_whole(&cluster, 2);
+    let log = cluster.members[2].log();
+    assert!(log.contains("waiting for its repair") && !log.contains("peer's state"), "{log}");
+}
+
+/// The peers have compacted the value for which a member waits, and deleted its file. The member
+/// continues from a peer's state, also where a failover may lose writes.
+#[test]
+fn a_command_whose_value_is_compacted_is_bypassed() {
+    for flags in [&["--protocol=raft"][..], &["--protocol=primary-backup", "--replication=async"]] {
+        let cluster = filled_with(&[flags, &["--scrub-bytes-per-second=0"]].concat());
+        let late = if cluster.await_leader() == 2 { 1 } else { 2 };
+        let others = || cluster.members.iter().enumerate().filter(|(at, _)| *at != late);
+        cluster.members[late].kill();
+        spoil(&cluster.members[late], "values-", "changed");
+        replace_first_value(&cluster.members[0]);
+        let old: Vec<PathBuf> = others().flat_map(|(_, it)| files(it, "values-")).collect();
+        let revisions =
+            (0..KEYS).map(|number| write(&cluster, &format!("k{number}"), &value(number)));
+        let compaction = json!({ "revision": revisions.max() });
+        until("a compaction", || {
+            cluster.members[0].client().call("/v3/kv/compaction", &compaction).is_ok()
+        });
+        // The old file also has new values, so it goes only once most of it is compacted.
+        until("the old files are deleted", || {
+            let revision = write(&cluster, "other", &value(KEYS));
+            _ = cluster.members[0]
+                .client()
+                .call("/v3/kv/compaction", &json!({ "revision": revision }));
+            !old.iter().any(|file| file.exists())
+        });
+        cluster.members[late].start();
+        is_whole(&cluster, late);
+        cluster.members[late].await_log("waiting for its repair");
+    }
+}
+
+/// Each member starts without a different part of its values. None gives up its state, so together
+/// they still have everything.
+#[test]
+fn members_that_all_start_with_damage_repair_each_other() {
+    let cluster = filled("--protocol=raft");
+    cluster.kill_all();
+    spoil(&cluster.members[0], "values-", "deleted");
+    spoil(&cluster.members[1], "values-", "changed");
+    let file = files(&cluster.members[2], "values-").into_iter().min().expect("a file");
+    File::options().write(true).open(file).and_then(|it| it.set_len(100_000)).expect("truncated");
+    cluster.start_all();
+    (0..3).for_each(|member| is_whole(&cluster, member));
 }
 
 /// A value that all members have lost is named, and the others are served.

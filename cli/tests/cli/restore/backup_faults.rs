@@ -1,12 +1,17 @@
 //! The continuous backup of real members with lost objects, wrong settings, other keys and copies.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+use synod_core::Rng;
 
 use super::continuous::{fails, list, places, put_and_await, succeeds};
 use super::text;
-use crate::common::{Cluster, synod, until};
+use crate::common::{Cluster, base64, synod, until};
 
 /// All files below a directory, in order.
 fn files(directory: &Path) -> Vec<PathBuf> {
@@ -203,4 +208,75 @@ fn branches_are_told_apart() {
         let said = succeeds(&["backup", "restore", &url, "-o", &output, "--branch", &id]);
         assert!(said.contains(&format!("HashKV {hash}")), "{said}");
     }
+}
+
+/// A `--force-new-cluster` that is left in the configuration does not move the backup again.
+#[test]
+fn an_ignored_force_keeps_the_directory() {
+    let (directory, url, _) = places();
+    let cluster = Cluster::start(1, &["--backup-url", &url]);
+    put_and_await(&cluster, 0);
+    for _ in 0..2 {
+        restart(&cluster, "--force-new-cluster");
+        put_and_await(&cluster, 0);
+        let all = files(directory.path());
+        let clusters = all.iter().filter_map(|file| Some(text(file).split_once("/bases/")?.0));
+        assert_eq!(clusters.collect::<BTreeSet<_>>().len(), 2);
+    }
+    cluster.members[0].await_log("--force-new-cluster is ignored");
+}
+
+/// The backup's age advances although no leader lasts for half of the retention.
+#[test]
+fn history_expires_under_short_leaders() {
+    let (directory, url, _) = places();
+    let cluster = Cluster::start(1, &["--backup-url", &url, "--backup-retention=6s"]);
+    let has_expired = || files(directory.path()).iter().any(|it| text(it).contains("horizon-"));
+    until("a base expires", || {
+        for _ in 0..5 {
+            cluster.members[0].client().put("key", "value").expect("a put");
+            std::thread::sleep(Duration::from_millis(500));
+        }
+        restart(&cluster, "--log-level=info");
+        has_expired()
+    });
+}
+
+/// A base that fails at a lost value is repeated after growing pauses, and the backup counts as
+/// failing until a base succeeds.
+#[test]
+fn a_failing_base_backs_off() {
+    let (_directory, url, _) = places();
+    let flags = ["--snapshot-count=1", "--snapshot-bytes=2000000", "--value-cache-bytes=0"];
+    let cluster = Cluster::start(1, &flags);
+    let member = &cluster.members[0];
+    let mut rng = Rng::new(1);
+    let mut value = || (0..30_000).map(|_| format!("{:016x}", rng.next_u64())).collect::<String>();
+    (0..60).for_each(|key| _ = member.client().put(&format!("k{key}"), &value()).expect("a put"));
+    assert!(member.terminate().success());
+    // The value is in no log any more, and comes after the first part of a base.
+    let file = files(&member.data).into_iter().find(|it| text(it).contains("values-"));
+    let file = file.expect("a file of values");
+    let mut bytes = fs::read(&file).expect("it is readable");
+    let place = bytes.len() * 3 / 4;
+    bytes[place] ^= 1;
+    fs::write(&file, bytes).expect("written");
+    member.start_with(&format!("--backup-url={url}"));
+    cluster.await_ready();
+
+    let failures = || member.metric("synod_backup_failures_total");
+    until("a base fails", || failures() > Some(0));
+    let first = Instant::now();
+    let count = failures();
+    until("two more fail", || {
+        assert_eq!(member.metric("synod_backup_failing"), Some(1));
+        failures() >= count.map(|count| count + 2)
+    });
+    assert!(first.elapsed() >= Duration::from_secs(4), "the pauses last 2 s and 4 s");
+
+    let everything = json!({ "key": base64("k"), "range_end": base64("l") });
+    member.client().call("/v3/kv/deleterange", &everything).expect("a deletion");
+    let revision = member.client().put("other", "x").expect("a put");
+    member.client().call("/v3/kv/compaction", &json!({ "revision": revision })).expect("compacted");
+    until("a base succeeds", || member.metric("synod_backup_failing") == Some(0));
 }

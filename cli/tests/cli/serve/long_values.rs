@@ -1,15 +1,19 @@
 //! Long values, which members keep in files of their own.
 
 use std::fs;
+use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use serde_json::json;
+use synod_api::Method;
+use synod_api::etcdserverpb::watch_request::RequestUnion;
+use synod_api::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use synod_core::Rng;
 
 use crate::common::load::StopOnDrop;
-use crate::common::{CallError, Client, Cluster, Member, base64, until};
+use crate::common::{CallError, Client, Cluster, Member, base64, grpc, until};
 
 const FLAGS: [&str; 3] =
     ["--snapshot-count=1", "--snapshot-bytes=2000000", "--value-cache-bytes=0"];
@@ -103,6 +107,46 @@ fn damaged_values_are_errors() {
     fs::remove_file(file).expect("removed");
     let (status, said) = member.run_to_the_end("--log-level=info");
     assert!(!status.success() && said.contains("values-0000000000000001"), "{said}");
+}
+
+/// A response that meets damage after its status was sent does not end as if it were complete, and
+/// a watch ends with the error after which etcd's client resumes it.
+#[test]
+fn clients_notice_damage() {
+    let cluster = filled();
+    let member = &cluster.members[0];
+    let file = files(member).remove(0);
+    let mut bytes = fs::read(&file).expect("a file");
+    bytes[1_500_000] ^= 1;
+    fs::write(&file, bytes).expect("written");
+
+    for (path, request) in [("/v3/kv/range", everything()), ("/v3/maintenance/snapshot", json!({}))]
+    {
+        let mut response = member.http().stream(path, request.to_string()).expect("a status");
+        let read = std::io::copy(&mut response.body, &mut std::io::sink());
+        assert!(response.status != 200 || read.is_err(), "{path}: {read:?}");
+    }
+
+    let create = WatchCreateRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        start_revision: 2,
+        ..WatchCreateRequest::default()
+    };
+    let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    let outcome = grpc::with_client(member.client, Vec::new(), async |client| {
+        let on = |response: WatchResponse| {
+            assert!(!response.canceled, "a canceled watch is not resumed");
+            ControlFlow::Continue(())
+        };
+        client.stream(Method::Watch, &request, on).await
+    });
+    let (code, message) = grpc::status(outcome);
+    assert!(code == 14 && message.contains("cannot be read"), "{code}: {message}");
+
+    let mut create = everything();
+    create["start_revision"] = 2.into();
+    assert!(member.client().watch(&create).next_with("cannot be read").contains("\"error\""));
 }
 
 /// A member is killed again and again while it seals values and reclaims their space. No
