@@ -81,10 +81,7 @@ impl<S: Subject> World<S> {
         for key in 0..KEYS {
             self.command_at_leader(SpaceCommand::Put(key, VALUE_BYTES), NEVER);
         }
-        for id in &voters {
-            self.with_member(*id, |member, _| member.rewrite_files());
-        }
-        self.run_for(self.plan.election * 2);
+        self.take_snapshots(&voters);
         let is_settled = self.voters() == voters && voters.iter().all(|id| self.is_open(*id));
         if !is_settled || self.violation.is_some() {
             return None;
@@ -111,6 +108,13 @@ impl<S: Subject> World<S> {
         self.expect_healing(scrub_at, Self::obstacle_to_health)?;
         self.counts.repaired += 1;
         Some(())
+    }
+
+    fn take_snapshots(&mut self, members: &[NodeId]) {
+        for id in members {
+            self.with_member(*id, |member, _| member.rewrite_files());
+        }
+        self.run_for(self.plan.election);
     }
 
     fn draw_roles(&mut self, voters: &[NodeId], rng: &mut Rng) -> Roles {
@@ -142,13 +146,16 @@ impl<S: Subject> World<S> {
         let disk = self.disk(id).clone();
         let is_restarted = roles.restarted.contains(&id);
         let in_state = self.parts_of(id);
+        // A repair of the state ends with a snapshot, which would hide damage that only the last
+        // snapshot has.
+        let spares_state = rng.chance(0.25);
         // Each part, and whether it is spared. A running state does not need the parts that only a
         // snapshot names, but a restart does.
         let mut by_file: BTreeMap<String, Vec<(FilePart, bool)>> = BTreeMap::new();
         let earlier = in_snapshot.into_iter().filter(|part| !in_state.contains(part));
         for part in earlier.chain(in_state.clone()) {
             let is_needed = is_restarted || in_state.contains(&part);
-            let is_spared = is_needed && roles.must_spare(id, &part);
+            let is_spared = is_needed && (spares_state || roles.must_spare(id, &part));
             by_file.entry(part.file.clone()).or_default().push((part, is_spared));
         }
         let share = [0.05, 0.3, 1.0][rng.below(3) as usize];
@@ -159,7 +166,7 @@ impl<S: Subject> World<S> {
                 spoil(&disk, &file, rng);
                 continue;
             }
-            if rng.chance(share / 10.0) {
+            if !spares_state && rng.chance(share / 10.0) {
                 disk.make_unreadable(&file.0, 0);
             }
             for (part, is_spared) in parts {
@@ -188,11 +195,14 @@ impl<S: Subject> World<S> {
     fn disturb(&mut self, roles: &Roles, scrub_at: Time, rng: &mut Rng) -> Option<()> {
         let mut down: Vec<NodeId> = roles.restarted.iter().copied().chain(roles.lagging).collect();
         for _ in 0..rng.below(8) {
-            self.command_at_leader(SpaceCommand::Compare(rng.below(KEYS)), scrub_at);
-            // The compared key is deleted, so this takes the last copy from a member that waits.
-            // A crowded member would have no room for the state that it needs then.
+            let key = rng.below(KEYS);
+            self.command_at_leader(SpaceCommand::Compare(key), scrub_at);
+            // This takes the last copy from a member that has yet to apply the comparison. A crowded
+            // member would have no room for the state that it needs then.
             if roles.crowded.is_none() && rng.chance(0.3) {
-                self.command_at_leader(SpaceCommand::Compact, scrub_at);
+                self.drop_keys(key.saturating_sub(3), (key + 4).min(KEYS), scrub_at);
+                self.take_snapshots(&roles.keepers);
+                self.drop_keys(key, key + 1, scrub_at);
             }
             if let Some(id) = down.pop_if(|_| rng.chance(0.3)) {
                 self.start_with_damage(id);
@@ -203,9 +213,11 @@ impl<S: Subject> World<S> {
         }
         if roles.crowded.is_some() {
             self.expect_healing(scrub_at, Self::obstacle_to_progress)?;
-            // The volume stays as small as it is, so its files can move only after this.
-            for _ in 0..3 {
-                self.drop_keys(0, KEYS - 2, scrub_at);
+            // The volume stays as small as it is, so the values that are kept can move only after
+            // this. It is repeated, because a command may fail.
+            for _ in 0..2 {
+                self.drop_keys(0, KEYS / 3, scrub_at);
+                self.drop_keys(KEYS * 2 / 3, KEYS, scrub_at);
             }
         }
         Some(())
