@@ -293,9 +293,6 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         self.note_time(now);
         self.check_peers(now);
         self.flush_renewals(now);
-        if self.replica.take_snapshot_damage() {
-            self.rewrite_files();
-        }
         self.flush_replica(now)?;
 
         // Then the node looks at what the replica has done.
@@ -309,6 +306,10 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         }
 
         // Last, each task takes its next step. Its input for the replica needs another flush.
+        if self.replica.take_snapshot_damage() {
+            self.rewrite_files();
+            self.is_flush_due = true;
+        }
         self.settle_history(now);
         self.settle_witness(now);
         self.settle_handover(now);
