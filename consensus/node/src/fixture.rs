@@ -142,6 +142,9 @@ impl ReplicaView for Fixture {
     fn has_applied_all(&self) -> bool {
         true
     }
+    fn awaits_repair(&self) -> bool {
+        false
+    }
     fn is_open(&self) -> bool {
         true
     }

@@ -103,6 +103,8 @@ pub(crate) trait ReplicaView {
     fn applied(&self) -> Index;
     /// Whether everything that the protocol has delivered is applied.
     fn has_applied_all(&self) -> bool;
+    /// Whether the next batch waits for the repair of damaged data.
+    fn awaits_repair(&self) -> bool;
     /// Whether clients may be served.
     fn is_open(&self) -> bool;
     /// Whether the replica is being repaired from its peers, so that its protocol does not run.

@@ -56,6 +56,9 @@ impl HistoryGuard {
         self.advance_roll_call(view);
         match self.phase {
             Phase::Replaying if view.replica.has_applied_all() => self.end_replay(view, out),
+            // The replay can continue only with a copy from the peers, and they answer only after a
+            // claim. The member is then like a running one that is behind in applying its log.
+            Phase::Replaying if view.replica.awaits_repair() => self.end_replay(view, out),
             Phase::Probation => self.judge_probation(view, out),
             // The replica was opened with damaged files. It does not vote during their repair, and
             // needs its peers' messages for it.

@@ -176,6 +176,10 @@ impl<M: Application> ReplicaView for ReplicaReader<'_, M> {
         self.replica().has_applied_all()
     }
 
+    fn awaits_repair(&self) -> bool {
+        self.replica().awaits_repair()
+    }
+
     fn is_open(&self) -> bool {
         self.replica().opening() != Opening::Closed
     }

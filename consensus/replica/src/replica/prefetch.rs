@@ -153,4 +153,9 @@ impl<M: Machine> Replica<M> {
     pub fn awaits_read(&self) -> bool {
         self.prefetch.is_some()
     }
+
+    /// Whether the next batch waits for the repair of damaged data, which may need the peers.
+    pub fn awaits_repair(&self) -> bool {
+        self.prefetch.as_ref().is_some_and(|prefetch| prefetch.bypass.is_some())
+    }
 }

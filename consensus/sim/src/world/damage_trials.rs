@@ -152,9 +152,13 @@ impl<S: Subject> World<S> {
         // Each part, and whether it is spared. A running state does not need the parts that only a
         // snapshot names, but a restart does.
         let mut by_file: BTreeMap<String, Vec<(FilePart, bool)>> = BTreeMap::new();
-        let earlier = in_snapshot.into_iter().filter(|part| !in_state.contains(part));
+        // The revisions of a part change when the part before it is dropped.
+        let is_in_state = |part: &FilePart| {
+            in_state.iter().any(|own| own.file == part.file && own.range == part.range)
+        };
+        let earlier = in_snapshot.into_iter().filter(|part| !is_in_state(part));
         for part in earlier.chain(in_state.clone()) {
-            let is_needed = is_restarted || in_state.contains(&part);
+            let is_needed = is_restarted || is_in_state(&part);
             let is_spared = is_needed && (spares_state || roles.must_spare(id, &part));
             by_file.entry(part.file.clone()).or_default().push((part, is_spared));
         }
