@@ -180,7 +180,10 @@ impl<S: Subject> World<S> {
             }
         }
         // A restart with a damaged log or snapshot would lose the values that are only there.
-        if !is_restarted && rng.chance(0.3) {
+        // A member stops if its new snapshot is deleted just before its log refers to it.
+        let is_idle =
+            self.node(id).running.as_ref().is_none_or(|running| running.storage.is_idle());
+        if !is_restarted && rng.chance(0.3) && is_idle {
             if Some(id) == roles.lagging || rng.chance(0.5) {
                 for file in files(&disk, "snapshot-") {
                     spoil(&disk, &file, rng);
