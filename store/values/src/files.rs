@@ -517,7 +517,8 @@ impl Files {
     /// # Errors
     /// If the disk cannot be listed, or a file cannot be deleted; the next start finds it again.
     pub fn sweep(&self) -> io::Result<usize> {
-        if !self.damaged_segments().is_empty() {
+        let has_damage = !self.damaged_segments().is_empty();
+        if has_damage {
             // A segment that may get more runs is never deleted.
             self.stop_appending(Segment::is_damaged);
         }
@@ -528,6 +529,7 @@ impl Files {
         let crowding = self.crowding_bytes()?;
         let mut volume = self.volume.lock();
         volume.stale_bytes = stale + crowding;
+        volume.repair_needs_room &= has_damage;
         volume.borrowed_bytes = volume.borrowed_bytes.min(stale);
         // Each failed seal leaves an empty file. If its deletion counted as progress, failing
         // snapshots would follow each other without a pause.

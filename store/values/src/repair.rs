@@ -122,7 +122,12 @@ impl Files {
     #[must_use]
     pub fn plan_repair(&self, size: RepairSize) -> Extent {
         mutant!(RepairIgnoresRoom => return Extent::WholeFile);
-        let volume = self.measure();
+        let mut volume = self.measure();
+        if self.are_linked() {
+            // The estimate may be too low, and the next snapshot is rarely smaller than the last.
+            let last_snapshot = synod_wal::snapshot_bytes_on(&*self.disk).unwrap_or(0);
+            volume.snapshot_bytes = volume.snapshot_bytes.max(last_snapshot);
+        }
         let room = volume.rewritable_bytes();
         let spare = room.saturating_sub(volume.reserve(&self.options));
         // The reserve is sized for one file, and is only lent: it must come back with that file.
@@ -131,8 +136,10 @@ impl Files {
         let is_its_turn = is_first || size.unfreed + size.needed <= UNFREED_BYTES_MAX;
         if size.needed == 0 || (is_its_turn && size.needed <= whole_room) {
             self.volume.lock().borrowed_bytes += size.needed;
-            Extent::WholeFile
-        } else if size.damaged <= spare.max(room / 4) {
+            return Extent::WholeFile;
+        }
+        self.volume.lock().repair_needs_room |= size.frees_file;
+        if size.damaged <= spare.max(room / 4) {
             // These copies free nothing, so they get only a part of the reserve.
             Extent::DamagedValues
         } else {

@@ -69,7 +69,8 @@ impl Files {
         let is_log_apart = volume.space.is_some_and(|space| !space.holds_log);
         // While there is room, a snapshot should free at least as much as it writes.
         let is_worthwhile = volume.stale_bytes >= volume.snapshot_bytes.max(volume.free() / 16);
-        let wants_space = is_short || volume.is_reclaiming || is_worthwhile;
+        let wants_space =
+            is_short || volume.is_reclaiming || volume.repair_needs_room || is_worthwhile;
         SpaceStatus {
             room: volume.room,
             needs_alarm: is_short && is_log_apart && !volume.is_receiving,

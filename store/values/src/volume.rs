@@ -31,6 +31,8 @@ pub(crate) struct Volume {
     pub(crate) files_deleted: u64,
     /// Whether the last reclaiming has left segments for later.
     pub(crate) is_reclaiming: bool,
+    /// Whether a damaged segment could be replaced, if there were more room.
+    pub(crate) repair_needs_room: bool,
     /// Whether a peer's state is being written, which is deleted again if it does not fit.
     pub(crate) is_receiving: bool,
 }
