@@ -574,6 +574,9 @@ impl<M: Machine> Replica<M> {
             self.snapshots.note_damage();
         }
         for (peer, outcome) in self.snapshots.transfers.outcomes.drain(..) {
+            if outcome.is_ok() {
+                self.snapshots.damaged_transfers = 0;
+            }
             if let Some(tuning) = self.machine.tuning() {
                 tuning.snapshot_sent(peer, outcome);
             }

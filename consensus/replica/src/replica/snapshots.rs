@@ -57,6 +57,8 @@ pub(super) struct Snapshots {
     is_damaged: bool,
     /// Whether that snapshot is still the newest one.
     is_newest_damaged: bool,
+    /// The transfers that have met damage since one has last succeeded.
+    pub(super) damaged_transfers: u32,
     /// The last write failed, and the next attempt is not scheduled yet.
     write_failed: bool,
     /// When a snapshot that could not be written is tried again.
@@ -104,6 +106,7 @@ impl Snapshots {
             frozen: None,
             is_damaged: false,
             is_newest_damaged: false,
+            damaged_transfers: 0,
             write_failed: false,
             write_again_at: None,
             is_wanted: false,
@@ -146,6 +149,7 @@ impl Snapshots {
     pub(super) fn note_damage(&mut self) {
         self.is_damaged = true;
         self.is_newest_damaged = true;
+        self.damaged_transfers = self.damaged_transfers.saturating_add(1);
     }
 
     /// Whether a peer is sending a snapshot, or the disk is still storing it.
@@ -472,6 +476,11 @@ impl<M: Machine> Replica<M> {
     /// Whether a snapshot could not be sent since the last call, because its file is damaged.
     pub fn take_snapshot_damage(&mut self) -> bool {
         std::mem::take(&mut self.snapshots.is_damaged)
+    }
+
+    /// The number of transfers that have met damage since one has last succeeded.
+    pub fn damaged_transfers(&self) -> u32 {
+        self.snapshots.damaged_transfers
     }
 
     /// Starts a snapshot if one is due or wanted, and none is being written.
