@@ -213,9 +213,9 @@ fn moved_watches() {
     assert_eq!(after_break(&[put("s/2", 2)]), 1);
     assert_eq!(after_break(&[put("s/2", 1), watch_of("s/2", 2, 0)]), 1);
     assert_eq!(after_break(&[put("t/2", 2), watch_of("t/2", 2, 0)]), 1);
-    let second =
-        [put("s/3", 3), watch_of("s/3", 3, 5), BREAK, put("s/2", 2), watch_of("s/2", 2, 0)];
-    assert_eq!(after_break(&second), 1);
+    let two_watches = [put("s/1", 1), put("s/3", 3), watch_of("s/1", 1, 5), watch_of("s/3", 3, 5)];
+    let one_move = [BREAK, put("s/2", 2), watch_of("s/2", 2, 0)];
+    assert_eq!(findings(&[&two_watches[..], &one_move].concat()).len(), 1);
 }
 
 /// Refusals of the token must end. A login is not enough, and a single refusal proves nothing.
