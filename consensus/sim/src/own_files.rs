@@ -47,9 +47,9 @@ pub struct RepairEffects {
 
 /// The files of a state machine.
 pub trait OwnFiles {
-    /// Returns the parts that the state needs, for the simulator to damage. With `after`, it returns
-    /// only parts written after the snapshot at that position, which must be repairable without a
-    /// peer.
+    /// Returns the parts that the state needs, for the simulator to damage. With `after`, it
+    /// returns only parts written after the snapshot at that position, which must be repairable
+    /// without a peer.
     fn parts(&mut self, after: Option<Index>) -> Vec<FilePart>;
 
     /// Reads all files, and returns whether the state or its snapshot has damage.

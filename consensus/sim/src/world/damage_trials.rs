@@ -204,8 +204,8 @@ impl<S: Subject> World<S> {
         for _ in 0..rng.below(8) {
             let key = rng.below(KEYS);
             self.command_at_leader(SpaceCommand::Compare(key), scrub_at);
-            // This takes the last copy from a member that has yet to apply the comparison. A crowded
-            // member would have no room for the state that it needs then.
+            // This takes the last copy from a member that has yet to apply the comparison. A
+            // crowded member would have no room for the state that it needs then.
             if roles.crowded.is_none() && rng.chance(0.3) {
                 self.drop_keys(key.saturating_sub(3), (key + 4).min(KEYS), scrub_at);
                 self.take_snapshots(&roles.keepers);
@@ -263,7 +263,7 @@ impl<S: Subject> World<S> {
         self.run_timers(scrub_at);
     }
 
-    /// Does what the timers of servers do in an election timeout. The scrub runs from `scrub_at` on.
+    /// Does what servers' timers do in an election timeout. The scrub runs from `scrub_at` on.
     fn run_timers(&mut self, scrub_at: Time) {
         let voters = self.voters();
         for &id in &voters {
