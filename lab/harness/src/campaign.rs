@@ -363,7 +363,12 @@ impl Campaign<'_> {
         let RunCounts { valid, invalid, unknown } = counts;
         if self.args.repeat.is_some() {
             let runs = counted(counts.total() as u64, "run");
-            self.say(&format!("\nThe schedule failed in {invalid} of {runs}."));
+            // A server that is stuck again must not read as fixed.
+            let undecided = match unknown {
+                0 => String::new(),
+                unknown => format!(", and its verdict was unknown in {unknown}"),
+            };
+            self.say(&format!("\nThe schedule failed in {invalid} of {runs}{undecided}."));
         } else if planned > 1 {
             let skipped = match planned - counts.total() {
                 0 => String::new(),
