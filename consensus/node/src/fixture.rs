@@ -42,7 +42,6 @@ pub(crate) struct Fixture {
     pub(crate) followers: Vec<Peer>,
     pub(crate) machines: MachineWatch,
     pub(crate) last_index: u64,
-    pub(crate) damaged_transfers: u32,
     pub(crate) lineage: Lineage,
     pub(crate) is_repairing: bool,
 
@@ -75,7 +74,6 @@ impl Fixture {
             followers: Vec::new(),
             machines: MachineWatch::default(),
             last_index: 0,
-            damaged_transfers: 0,
             lineage: Lineage::default(),
             is_repairing: false,
 
@@ -143,9 +141,6 @@ impl ReplicaView for Fixture {
     }
     fn has_applied_all(&self) -> bool {
         true
-    }
-    fn damaged_transfers(&self) -> u32 {
-        self.damaged_transfers
     }
     fn awaits_repair(&self) -> bool {
         false

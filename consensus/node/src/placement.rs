@@ -1,7 +1,6 @@
 //! Moves leadership to a member that is better placed: with a much faster disk, more reachable
 //! voters, or a higher priority. A leader also hands over if its state machine is
-//! [far behind](crate::machine_watch) that of a follower, or if damage keeps it from sending a
-//! snapshot.
+//! [far behind](crate::machine_watch) that of a follower.
 //!
 //! Leadership does not flap. A successor's state machine must keep up. A better placed member must
 //! also be no worse in disk and reach, and must have been better for some time; that time doubles
@@ -41,8 +40,6 @@ pub(crate) struct Placement {
     retry_at: Time,
     /// The snapshots for followers that such transfers have interrupted, in all terms.
     interrupted_copies: u32,
-    /// The replica's count of damaged transfers when that last caused a handover, in any term.
-    damaged_transfers: u32,
 }
 
 impl Placement {
@@ -51,14 +48,12 @@ impl Placement {
     pub(crate) fn judge(&mut self, view: &View, liveness: &Liveness, out: &mut Effects) {
         // A liar could claim to be the best.
         if !view.leads() || !view.protocol.peers_are_honest {
-            let Placement { interrupted_copies, damaged_transfers, .. } = *self;
-            *self = Placement { interrupted_copies, damaged_transfers, ..Placement::default() };
+            *self =
+                Placement { interrupted_copies: self.interrupted_copies, ..Placement::default() };
             return;
         }
         let goal = std::mem::replace(&mut self.previous_commit, view.status.decided);
-        if self.replace_lagging_leader(view, liveness, goal, out)
-            || self.replace_damaged_leader(view, liveness, goal, out)
-        {
+        if self.replace_lagging_leader(view, liveness, goal, out) {
             return;
         }
         let Some((best, reason)) = better_leader(view, liveness) else {
@@ -136,36 +131,6 @@ impl Placement {
         out.push(Effect::HandOver { to, fallbacks });
         true
     }
-
-    /// Hands over if damage keeps this leader from sending a snapshot: its repair may lack the room
-    /// for long, and only a leader can bring a follower up to date. Returns whether a transfer
-    /// begins.
-    fn replace_damaged_leader(
-        &mut self,
-        view: &View,
-        liveness: &Liveness,
-        goal: u64,
-        out: &mut Effects,
-    ) -> bool {
-        let failures = view.replica.damaged_transfers();
-        self.damaged_transfers = self.damaged_transfers.min(failures);
-        // The first failure only starts the repair. Every member may have such damage, so each
-        // further handover needs twice as many failures.
-        if failures < 2 * self.damaged_transfers.max(1) || view.is_reorganizing {
-            return false;
-        }
-        let can_take_over = |id: &NodeId| {
-            let is_ready = view.machine_keeps_up(*id) && has_log(view, *id, goal);
-            is_ready && beat_of_follower(view, liveness, *id).is_some()
-        };
-        let mut voters = view.roster.latest().voters.iter().copied();
-        let Some(to) = voters.find(can_take_over) else { return false };
-        tracing::warn!(%to, "moving leadership, because damage keeps this member from sending a snapshot");
-        self.damaged_transfers = failures;
-        out.push(Effect::Report(Report::HandingOver));
-        out.push(Effect::HandOver { to, fallbacks: Vec::new() });
-        true
-    }
 }
 
 /// Whether the log of the follower `id` has reached `index`.
@@ -238,9 +203,8 @@ mod tests {
     use crate::fixture::{A, B, ELECTION, Fixture};
 
     /// Lets the leader A hear this beat of B once in each election timeout. Returns the timeouts in
-    /// which A hands over. The commit index is 5, and B has the entries up to `matched`. In each
-    /// timeout, so many of A's transfers meet damage.
-    fn handovers(beat: &Beat, matched: u64, failures_per_round: u32) -> Vec<u32> {
+    /// which A hands over. The commit index is 5, and B has the entries up to `matched`.
+    fn handovers(beat: &Beat, matched: u64) -> Vec<u32> {
         let mut node = Fixture::member(A);
         node.status.decided = 5;
         node.followers =
@@ -250,7 +214,6 @@ mod tests {
         let mut placement = Placement::default();
         let mut found = Vec::new();
         for round in 0..12 {
-            node.damaged_transfers = round * failures_per_round;
             let effects = node.drive(|view, out| {
                 liveness.on_heard(view, B, out);
                 liveness.on_beat(view, B, beat.clone(), out);
@@ -269,18 +232,9 @@ mod tests {
     #[test]
     fn only_a_follower_that_is_no_worse_takes_over() {
         let preferred = Beat { term: 1, leader: Some(A), priority: 1, ..Beat::default() };
-        assert_eq!(handovers(&preferred, 5, 0), [3, 10]);
-        assert_eq!(handovers(&preferred, 4, 0), []);
-        assert_eq!(handovers(&Beat { priority: 0, ..preferred.clone() }, 5, 0), []);
-        assert_eq!(handovers(&Beat { sync_time: Duration::from_secs(1), ..preferred }, 5, 0), []);
-    }
-
-    /// A leader whose transfers keep meeting damage hands over, ever more rarely, and never to a
-    /// follower that lags.
-    #[test]
-    fn a_leader_that_cannot_send_its_snapshot_hands_over() {
-        let beat = Beat { term: 1, leader: Some(A), ..Beat::default() };
-        assert_eq!(handovers(&beat, 5, 1), [2, 4, 8]);
-        assert_eq!(handovers(&beat, 4, 1), []);
+        assert_eq!(handovers(&preferred, 5), [3, 10]);
+        assert_eq!(handovers(&preferred, 4), []);
+        assert_eq!(handovers(&Beat { priority: 0, ..preferred.clone() }, 5), []);
+        assert_eq!(handovers(&Beat { sync_time: Duration::from_secs(1), ..preferred }, 5), []);
     }
 }

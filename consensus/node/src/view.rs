@@ -105,8 +105,6 @@ pub(crate) trait ReplicaView {
     fn has_applied_all(&self) -> bool;
     /// Whether the next batch waits for the repair of damaged data.
     fn awaits_repair(&self) -> bool;
-    /// The number of snapshots in a row that could not be sent, because files are damaged.
-    fn damaged_transfers(&self) -> u32;
     /// Whether clients may be served.
     fn is_open(&self) -> bool;
     /// Whether the replica is being repaired from its peers, so that its protocol does not run.

@@ -122,12 +122,7 @@ impl Files {
     #[must_use]
     pub fn plan_repair(&self, size: RepairSize) -> Extent {
         mutant!(RepairIgnoresRoom => return Extent::WholeFile);
-        let mut volume = self.measure();
-        if self.are_linked() {
-            // The estimate may be too low, and the next snapshot is rarely smaller than the last.
-            let last_snapshot = synod_wal::snapshot_bytes_on(&*self.disk).unwrap_or(0);
-            volume.snapshot_bytes = volume.snapshot_bytes.max(last_snapshot);
-        }
+        let volume = self.measure();
         let room = volume.rewritable_bytes();
         let spare = room.saturating_sub(volume.reserve(&self.options));
         // The reserve is sized for one file, and is only lent: it must come back with that file.

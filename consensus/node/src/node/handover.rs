@@ -1,12 +1,13 @@
 //! Transfers of leadership. A client may ask for one. The leader also begins one before it stops,
-//! when another member is better placed, or when scaling is about to remove it.
+//! when another member is better placed, when scaling is about to remove it, or when damage keeps it
+//! from sending a snapshot.
 
 use synod_core::{NodeId, Peer, Refusal, Time, mutant};
 
 use super::Node;
 use crate::mutants::Mutant;
 use crate::waiters::Reader;
-use crate::{Application, Callers, Failure, Host};
+use crate::{Application, Callers, Failure, Host, Report};
 
 /// A leadership transfer in progress.
 pub(super) struct Handover<W> {
@@ -53,6 +54,29 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         match candidates.pop() {
             Some(to) => self.begin_handover(now, to, candidates, Some(waiter)),
             None => self.outside.host.released(waiter, Ok(())),
+        }
+    }
+
+    /// Hands over if transfers of a snapshot keep meeting damage. The repair may lack room for long,
+    /// and only a leader can bring a follower up to date.
+    pub(super) fn hand_over_after_damage(&mut self, now: Time) {
+        // The first failure only starts the repair. Every member may have such damage, so each
+        // further handover needs twice as many failures.
+        let failures = self.replica.damaged_transfers();
+        if failures < 2 || !failures.is_power_of_two() || self.handover.is_some() {
+            return;
+        }
+        self.observe(now);
+        if !self.leads() {
+            return;
+        }
+        let mut candidates = self.responsive_voters(now);
+        let followers = self.observation.followers();
+        candidates.retain(|id| followers.iter().any(|peer| peer.id == *id && !peer.snapshotting));
+        if let Some(to) = candidates.pop() {
+            tracing::warn!(%to, "moving leadership, because damage keeps this member from sending a snapshot");
+            self.outside.host.report(Report::HandingOver);
+            self.begin_handover(now, to, candidates, None);
         }
     }
 

@@ -308,6 +308,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         // Last, each task takes its next step. Its input for the replica needs another flush.
         if self.replica.take_snapshot_damage() {
             self.rewrite_files();
+            self.hand_over_after_damage(now);
             self.is_flush_due = true;
         }
         self.settle_history(now);

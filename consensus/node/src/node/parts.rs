@@ -180,10 +180,6 @@ impl<M: Application> ReplicaView for ReplicaReader<'_, M> {
         self.replica().awaits_repair()
     }
 
-    fn damaged_transfers(&self) -> u32 {
-        self.replica().damaged_transfers()
-    }
-
     fn is_open(&self) -> bool {
         self.replica().opening() != Opening::Closed
     }

@@ -74,8 +74,8 @@ pub(super) struct Snapshots {
     pub(super) transfers: Transfers,
     lagging_peers: LaggingPeers,
     incoming: Incoming,
-    /// The snapshots that peers have sent, by position. A dead reference shows that nothing uses
-    /// the snapshot, for example because the protocol has ignored it.
+    /// The snapshots that peers have sent, and own ones that were refused, by position. A dead
+    /// reference shows that nothing uses the snapshot, for example because the protocol has ignored it.
     received: Vec<(Index, Weak<dyn SnapshotSource>)>,
     /// The number of pieces that the disk has been given and has not finished.
     pub(super) unstaged: usize,
@@ -170,7 +170,7 @@ impl Snapshots {
         self.ahead = None;
     }
 
-    /// Deletes the ignored snapshots of peers, which may take the room that the next one needs.
+    /// Deletes the ignored snapshots, which may take the room that the next one needs.
     fn discard_ignored<M: Machine>(&mut self, protocol: &Properties, io: &mut impl Io<M>) {
         let is_writing = self.writing.is_some() || self.unstaged > 0;
         if is_writing || !protocol.has_one_order {
@@ -337,6 +337,8 @@ impl<M: Machine> Replica<M> {
         {
             // The checkpoint would drop the log, which may hold an intact copy of the damaged data.
             self.save_failed();
+            // On a full volume, this snapshot's file would take the room of the next one.
+            self.snapshots.received.push((snapshot.at, Arc::downgrade(&snapshot.source)));
             return;
         }
         self.snapshots.growth.measured(snapshot.bytes);

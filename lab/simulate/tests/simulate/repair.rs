@@ -161,6 +161,24 @@ fn a_pair_heals_from_combined_damage() {
     );
 }
 
+/// Each of these seeds has a full volume in a constellation that a hundred seeds seldom have. A
+/// change of what seeds draw makes them ordinary seeds.
+#[test]
+fn rare_combinations_heal() {
+    for (seed, has_witness, faults) in [
+        (1217, false, "combined-damage,snapshots,kill,loss,members"), // The leader cannot send.
+        (1245, false, "combined-damage,snapshots,kill,loss,members"), // A snapshot is refused.
+        (1118, true, "combined-damage,snapshots,kill,loss"),          // Stale files have the room.
+    ] {
+        let faults = FaultSet::parse(faults).expect("they exist");
+        let safety = Duration::from_secs(2);
+        let nodes = has_witness.then_some(2);
+        let options = RunOptions { faults, safety, has_witness, nodes, ..RunOptions::default() };
+        let outcome = RAFT.run(seed, &options, Recorder::default()).expect("it was drawn");
+        assert_eq!(outcome.violation, None, "seed {seed}");
+    }
+}
+
 /// Makes a follower's values unreadable, and cuts its power after `syncs` syncs of its directory in
 /// its next run. Returns whether the run needs that many syncs.
 ///

@@ -142,6 +142,25 @@ impl Attempt {
         self.report.failure.is_some() || self.files.as_ref().is_some_and(VecDeque::is_empty)
     }
 
+    /// Continues with a file that has one of these values, unless a file is partly done. All later
+    /// writes wait for such a value, and the other files may take long.
+    pub(super) fn prefer(&mut self, awaited: &BTreeSet<Rev>) {
+        let Some(files) = &mut self.files else { return };
+        if awaited.is_empty() || files.front().is_none_or(|file| file.is_suspect.is_some()) {
+            return;
+        }
+        let rev_of = |at: &RecordRef| self.view.arena.record(*at).rev();
+        let is_awaited = |(_, versions): &RunVersions| {
+            let (Some(first), Some(last)) = (versions.first(), versions.last()) else {
+                return false;
+            };
+            awaited.range(rev_of(first)..=rev_of(last)).next().is_some()
+        };
+        if let Some(place) = files.iter().position(|file| file.runs.iter().any(is_awaited)) {
+            files.make_contiguous()[..=place].rotate_right(1);
+        }
+    }
+
     /// Begins the next group, and finds out which of its values are lost.
     pub(super) fn read_group(&mut self) {
         assert!(self.group.is_empty() && self.rewritten.is_empty(), "the previous group is done");

@@ -306,6 +306,7 @@ impl ValueRepair {
             store.note_unrepaired(rev, copy);
         }
         if !attempt.is_over() {
+            attempt.prefer(store.awaited_values());
             self.run(Work::Read(attempt));
             return;
         }

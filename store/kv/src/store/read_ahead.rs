@@ -98,6 +98,11 @@ impl Store {
         }
     }
 
+    /// The damaged values for which the next batch waits.
+    pub(crate) fn awaited_values(&self) -> &BTreeSet<Rev> {
+        &self.read_ahead.awaited
+    }
+
     /// Takes a repair's result for a value that is still damaged in its file: a copy, or `None` if
     /// it has found none.
     pub(crate) fn note_unrepaired(&mut self, rev: Rev, copy: Option<Bytes>) {
