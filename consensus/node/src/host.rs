@@ -90,6 +90,13 @@ pub trait Application: Machine {
         MachineBacklog::default()
     }
 
+    /// Whether entries that all members have may leave memory early. A new member then gets a
+    /// snapshot even in a young cluster, and some programs on the library can only replay the log.
+    #[doc(hidden)]
+    fn frees_replicated_log(&self) -> bool {
+        false
+    }
+
     /// What this member must do before it publishes its attributes. `_founder` is the member that
     /// may store the first state now.
     #[doc(hidden)]

@@ -327,6 +327,10 @@ impl<M: Auditable> Application for Audited<M> {
         }
     }
 
+    fn frees_replicated_log(&self) -> bool {
+        self.inner.frees_replicated_log()
+    }
+
     fn backlog(&self) -> MachineBacklog {
         match self.stall {
             Some(Stall { batch_end, .. }) => MachineBacklog { batch_end, is_nearly_full: false },

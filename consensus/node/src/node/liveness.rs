@@ -49,8 +49,10 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         self.drive(now, |parts, view, out| parts.liveness.send_beats(view, out));
         if is_regular_beat {
             self.drive(now, |parts, view, out| parts.placement.judge(view, &parts.liveness, out));
-            let replicated = self.drive(now, |parts, view, _| parts.liveness.replicated(view));
-            self.replica.set_replicated(replicated);
+            if self.replica.machine().frees_replicated_log() {
+                let replicated = self.drive(now, |parts, view, _| parts.liveness.replicated(view));
+                self.replica.set_replicated(replicated);
+            }
         }
         self.drive(now, |parts, view, out| {
             parts.liveness.campaign_if_due(view, parts.pace.quorum_delay(), out);

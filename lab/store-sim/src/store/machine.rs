@@ -315,6 +315,10 @@ impl Application for SimulatedStore {
     fn with_state<R>(&mut self, work: impl FnOnce(&mut Store) -> R) -> R {
         work(&mut self.store)
     }
+
+    fn frees_replicated_log(&self) -> bool {
+        true
+    }
 }
 
 impl OwnFiles for SimulatedStore {

@@ -158,4 +158,8 @@ impl Application for SharedMachine {
     fn with_state<R>(&mut self, work: impl FnOnce(&mut Store) -> R) -> R {
         work(&mut self.store.write())
     }
+
+    fn frees_replicated_log(&self) -> bool {
+        true
+    }
 }

@@ -42,7 +42,8 @@ pub(super) async fn read(
     };
     let (store, _) = image.read_in(data_dir).map_err(unusable)?;
     if digest.is_some_and(|digest| digest != store.digest()) {
-        let why = "another member has restored a different snapshot; all need the same file";
+        let why = "another member has restored a different snapshot; all need the same file. If the other \
+                   member has the wrong one, correct it and delete that member's data";
         return Err(Error::Other(why.to_owned()));
     }
     Ok(store)
