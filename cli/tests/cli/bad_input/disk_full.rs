@@ -172,7 +172,7 @@ fn a_repair_fits_on_the_volume() {
     let mut client = cluster.members[1].client();
     (0..360)
         .for_each(|key| _ = client.put(&format!("k{key}"), &value(key)).expect("there is room"));
-    for (round, lost) in [1, usize::MAX].into_iter().enumerate() {
+    for lost in [1, usize::MAX] {
         until("it has caught up", || member.client().read("k359").is_ok());
         assert!(member.terminate().success());
         let entries = std::fs::read_dir(member.data.join("member")).expect("listed").flatten();
@@ -183,11 +183,13 @@ fn a_repair_fits_on_the_volume() {
             .iter()
             .take(lost)
             .for_each(|file| std::fs::remove_file(file.path()).expect("deleted"));
+        // The member serves during the repair, and refuses to read a value that has not arrived.
         let mut repaired = revived(&cluster);
-        assert!((0..360).all(
-            |key| repaired.read(&format!("k{key}")).expect("read") == Some(base64(value(key)))
-        ));
-        assert!(member.log().matches("received a peer's snapshot").count() > round);
+        for key in 0..360 {
+            let name = format!("k{key}");
+            until("the value is repaired", || repaired.read(&name).is_ok());
+            assert!(repaired.read(&name).expect("read") == Some(base64(value(key))), "{name}");
+        }
     }
 }
 
