@@ -13,6 +13,10 @@ pub(super) const NOTES: &[Phrase] = &[
     ("saved snapshot@<at>(<size>B)", "has saved a snapshot at position <at> (<size> bytes)"),
     ("received snapshot@<at>(<size>B)", "has received a snapshot at position <at> (<size> bytes)"),
     ("starts from a snapshot at @<rest>", "starts from a snapshot at position <rest>"),
+    (
+        "a failover lost <count> decided entries that were applied here; entries up to @<kept> remain, and the state is replaced by that of the primary of v<view>",
+        "has applied <count> entries that a failover lost; it keeps those up to position <kept>, and takes the state of the primary of view <view>",
+    ),
     // Clients. The state machine's own phrases describe the operations and their results.
     ("client <client> asks <operation>", "client <client> asks to <operation:phrase>"),
     (
