@@ -67,7 +67,8 @@ class MeasureTest(unittest.TestCase):
     def measure(self, **fields: object) -> None:
         """Runs bench/measure with a program that reports these fields."""
         directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        result = {"latency_us": {"p99": 1}, "failed": 0, "dropped": 0, "events_lost": 0, "events_wrong": 0, "ended_early": None} | fields
+        result: dict[str, object] = {"latency_us": {"p99": 1}, "failed": 0, "dropped": 0, "events_lost": 0, "events_wrong": 0, "ended_early": None}
+        result |= {"anonymous_bytes": [1], **fields}
         program = directory / "synod"
         program.write_text(f"#!/bin/sh\necho '{json.dumps(result)}'")
         program.chmod(0o755)
