@@ -191,7 +191,9 @@ fn damage_is_found() {
             (1..=last.main).for_each(|main| {
                 assert!(read(&values, main).ok().is_none_or(|it| it == value(main)))
             });
-            values.verify()
+            values.verify()?;
+            // A damaged header keeps no value from being read, so only the scrub finds it.
+            values.scrub(0, &mut |_| true).expect("there is a file").1
         });
         assert!(found.unwrap_err().to_string().contains(name), "byte {place}");
     }

@@ -97,7 +97,10 @@ impl<S: Subject> World<S> {
             self.drop_keys(0, KEYS / 3, NEVER);
         }
         if let Some(crowded) = roles.crowded {
-            self.limit_free_space(crowded, rng.below(6 * VALUE_BYTES)).ok()?;
+            // A lagging member needs a new snapshot, which may hold one more unsealed value than
+            // the last. No repair helps a volume that is too small for that snapshot.
+            let growth = if roles.lagging.is_some() { VALUE_BYTES } else { 0 };
+            self.limit_free_space(crowded, growth + rng.below(6 * VALUE_BYTES)).ok()?;
         }
         for (id, in_snapshot) in voters.iter().zip(in_snapshots) {
             self.damage_files(*id, in_snapshot, &roles, &mut rng);

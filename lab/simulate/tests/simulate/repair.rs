@@ -179,6 +179,16 @@ fn rare_combinations_heal() {
     }
 }
 
+/// A lone member does not stop if only the reply of a write needs a damaged value.
+#[test]
+fn an_unreadable_reply_stops_no_member() {
+    let faults = FaultSet::parse("read-error").expect("it exists");
+    let safety = Duration::from_secs(5);
+    let options = RunOptions { faults, safety, nodes: Some(1), ..RunOptions::default() };
+    let outcome = RAFT.run(424, &options, Recorder::default()).expect("it was drawn");
+    assert_eq!(outcome.violation, None);
+}
+
 /// Makes a follower's values unreadable, and cuts its power after `syncs` syncs of its directory in
 /// its next run. Returns whether the run needs that many syncs.
 ///

@@ -301,6 +301,8 @@ pub enum Answer {
     Deleted(i64),
     /// The result of a swap: success, or the present value.
     Swapped(Result<(), Option<Pair>>),
+    /// A write has taken effect, but its reply needs a damaged value. A server returns an error.
+    Unreported,
     /// The store refused the request, and nothing changed.
     Error(OpError),
 }

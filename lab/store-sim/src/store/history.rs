@@ -210,6 +210,7 @@ impl Writer {
             {
                 Outcome::Unknown
             }
+            Ended::Said(Said { answer: Answer::Unreported, .. }) => Outcome::Unknown,
             Ended::Said(said) => match self.reply(record.ask, said) {
                 Some(reply) => Outcome::Ok(Reply::Etcd(Box::new(reply))),
                 None => Outcome::Failed,
@@ -254,7 +255,7 @@ impl Writer {
             Answer::Error(OpError::Compacted) => ReplyBody::Compacted,
             Answer::Error(OpError::FutureRevision) => ReplyBody::FutureRevision,
             Answer::Error(OpError::LeaseNotFound | OpError::LeaseExists) => ReplyBody::LeaseRefused,
-            Answer::Error(_) => return None,
+            Answer::Error(_) | Answer::Unreported => return None,
         };
         Some(EtcdReply { revision: said.revision, body })
     }

@@ -21,6 +21,12 @@ pub fn lines(name: &str, records: &[Record], model: ModelKind) -> String {
     let head = json!({ "synod": "history", "version": 1, "name": name, "model": word, "clock": clock, "initial": null });
     let mut out = format!("{head}\n");
     for record in records {
+        let record = &match record.ended {
+            Ended::Said(Said { answer: Answer::Unreported, .. }) => {
+                Record { ended: Ended::Unknown, ..*record }
+            }
+            _ => *record,
+        };
         let operations = if is_store { Vec::from_iter(store(record)) } else { registers(record) };
         for line in operations {
             let _ = writeln!(out, "{line}");
@@ -183,7 +189,7 @@ fn reply(ask: Ask, said: Said) -> Option<Value> {
         Answer::Error(OpError::LeaseNotFound | OpError::LeaseExists) => {
             json!({ "revision": revision, "error": "lease" })
         }
-        Answer::Error(_) => return None,
+        Answer::Error(_) | Answer::Unreported => return None,
     })
 }
 

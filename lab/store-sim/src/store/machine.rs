@@ -224,6 +224,10 @@ impl Machine for SimulatedStore {
         if reply.revision > revision && self.exceeded_quota.is_none() {
             self.exceeded_quota = quotas::exceeded(&self.store, &keys_before);
         }
+        // A server reads such a reply on another thread, so only the client notices the damage.
+        if reply.revision > revision && Store::is_unreadable(&reply) {
+            return Said { revision: reply.revision, answer: Answer::Unreported };
+        }
         reply.into()
     }
 
