@@ -187,7 +187,8 @@ fn the_chart_scales_by_replicas_alone() {
 fn the_hook_refuses_what_the_members_have_stored() {
     let cluster = Cluster::start(2, &[]);
     let ca = Authority::new(cluster.directory(), "ca").file;
-    let [first, second] = [0, 1].map(|it| format!("127.0.0.1:{}", cluster.members[it].peer));
+    let [first, second] =
+        [0, 1].map(|number| format!("127.0.0.1:{}", cluster.members[number].peer));
     let hook = |members: String, flag: &str| {
         let mut command = Command::new(SYNOD);
         command.args(["scale", &members, flag, "--if-running", "--check-only", "--wait=3"]);

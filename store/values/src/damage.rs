@@ -1,6 +1,6 @@
 //! Finds damaged segments, and says what their damage means.
 //!
-//! A segment (a file of values) is marked as damaged by any failed read, whoever reads, or by the
+//! A segment (a file of values) is marked as damaged by any failed read, or by the
 //! *scrub*, which checks all files in the background. The mark is all that a reader does about
 //! damage. What follows depends on who needs the segment:
 //!

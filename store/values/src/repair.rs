@@ -167,7 +167,9 @@ impl Files {
             let is_kept = match &whole {
                 Some(bytes) => is_intact(&bytes[start..block.end as usize]),
                 // One unreadable sector fails the read of the whole run.
-                None => read(stored.offset, stored.bytes.into()).is_some_and(|it| is_intact(&it)),
+                None => {
+                    read(stored.offset, stored.bytes.into()).is_some_and(|bytes| is_intact(&bytes))
+                }
             };
             if !is_kept {
                 lost.insert(stored.offset);

@@ -279,7 +279,8 @@ fn members_that_all_start_with_damage_repair_each_other() {
     spoil(&cluster.members[0], "values-", "deleted");
     spoil(&cluster.members[1], "values-", "changed");
     let file = files(&cluster.members[2], "values-").into_iter().min().expect("a file");
-    File::options().write(true).open(file).and_then(|it| it.set_len(100_000)).expect("truncated");
+    let opened = File::options().write(true).open(file).expect("the file exists");
+    opened.set_len(100_000).expect("truncated");
     cluster.start_all();
     (0..3).for_each(|member| is_whole(&cluster, member));
 }

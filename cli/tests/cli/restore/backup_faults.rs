@@ -231,7 +231,7 @@ fn an_ignored_force_keeps_the_directory() {
 fn history_expires_under_short_leaders() {
     let (directory, url, _) = places();
     let cluster = Cluster::start(1, &["--backup-url", &url, "--backup-retention=6s"]);
-    let has_expired = || files(directory.path()).iter().any(|it| text(it).contains("horizon-"));
+    let has_expired = || files(directory.path()).iter().any(|path| text(path).contains("horizon-"));
     until("a base expires", || {
         for _ in 0..5 {
             cluster.members[0].client().put("key", "value").expect("a put");
@@ -255,7 +255,7 @@ fn a_failing_base_backs_off() {
     (0..60).for_each(|key| _ = member.client().put(&format!("k{key}"), &value()).expect("a put"));
     assert!(member.terminate().success());
     // The value is in no log any more, and comes after the first part of a base.
-    let file = files(&member.data).into_iter().find(|it| text(it).contains("values-"));
+    let file = files(&member.data).into_iter().find(|path| text(path).contains("values-"));
     let file = file.expect("a file of values");
     let mut bytes = fs::read(&file).expect("it is readable");
     let place = bytes.len() * 3 / 4;

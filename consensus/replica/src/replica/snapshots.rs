@@ -553,7 +553,8 @@ impl<M: Machine> Replica<M> {
             return;
         }
         let at = self.applied;
-        let has_its_state = self.has_applied_all() && self.snapshot().is_some_and(|it| it.at == at);
+        let is_at_snapshot = self.snapshot().is_some_and(|snapshot| snapshot.at == at);
+        let has_its_state = self.has_applied_all() && is_at_snapshot;
         let log_need = self.machine.tuning().map_or(LogNeed::None, |tuning| tuning.log_need());
         if has_its_state && self.snapshots.is_idle() && log_need != LogNeed::LastCopy {
             self.snapshots.is_newest_damaged = false;

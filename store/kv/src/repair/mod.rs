@@ -1,6 +1,6 @@
 //! Decides what is done about damaged files of long values, while the store is in use.
 //!
-//! Whoever meets damage only marks the file: a client's read, a batch that is about to be applied,
+//! A reader that meets damage only marks the file. It may be a client, the next batch,
 //! a transfer, the backup or the scrub. [`ValueRepair`] alone acts on the marks. The server and the
 //! simulator give it time and messages, and run its jobs.
 //!
