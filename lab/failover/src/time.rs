@@ -8,7 +8,7 @@ use chrono::{DateTime, Local, SecondsFormat};
 /// Parses a duration in Go's syntax, such as `150ms` or `1m30s`.
 pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
     // The parser's own error would name a flag, which clap does already.
-    synod_front::values::duration("", text)
+    synod_front::flag_values::duration("", text)
         .map_err(|_| "expected a duration such as 500ms, 10s, 5m or 1h30m")
 }
 

@@ -18,7 +18,10 @@ fn join(words: impl IntoIterator<Item = String>) -> String {
 
 /// The command that starts a member with these flags, without their secrets.
 pub(super) fn serve(flags: &[String]) -> String {
-    format!("synod serve {}", join(synod_front::values::without_secrets(flags.iter().cloned())))
+    format!(
+        "synod serve {}",
+        join(synod_front::flag_values::without_secrets(flags.iter().cloned()))
+    )
 }
 
 /// The command that disarms the alarms of a cluster, with its TLS settings and user. It prompts for

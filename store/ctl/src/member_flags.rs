@@ -3,7 +3,7 @@
 use std::env::VarError;
 use std::ffi::OsString;
 
-use synod_front::values::ConfigError;
+use synod_front::flag_values::ConfigError;
 use synod_member::config::{self, Invocation};
 
 /// Without --data-dir, the data directory is the member's name with this extension.

@@ -14,8 +14,8 @@ use clap::Subcommand;
 use serde_json::json;
 use synod_api::{Method, etcdserverpb as pb};
 use synod_etcd_files::image::{self as etcd, Status};
+use synod_front::flag_values::boolean;
 use synod_front::service::SECTOR_BYTES;
-use synod_front::values::boolean;
 use synod_member::config::{self, Invocation, Settings, usage};
 use synod_member::restore::{self, Hash, Image};
 

@@ -28,7 +28,10 @@ pub(super) fn check_flags(values: &Values) -> Result<()> {
         flag
     } else if values.get("initial-cluster-state") == "existing" {
         "initial-cluster-state=existing"
-    } else if synod_front::values::boolean("force-new-cluster", values.get("force-new-cluster"))? {
+    } else if synod_front::flag_values::boolean(
+        "force-new-cluster",
+        values.get("force-new-cluster"),
+    )? {
         "force-new-cluster"
     } else {
         return Ok(());

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, bail};
 use hickory_resolver::TokioResolver;
 use hickory_resolver::proto::rr::RData;
-use synod_front::values::Address;
+use synod_front::flag_values::Address;
 
 /// The SRV service names for clients, each with the scheme of its URLs.
 const CLIENT_SERVICES: [(&str, &str); 2] = [("etcd-client-ssl", "https"), ("etcd-client", "http")];

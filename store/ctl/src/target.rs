@@ -88,6 +88,6 @@ impl Target {
 pub(super) fn seconds(word: &str) -> Result<f64, String> {
     let plain = word.parse().ok().filter(|seconds: &f64| seconds.is_finite());
     let seconds =
-        plain.or_else(|| Some(synod_front::values::duration("", word).ok()?.as_secs_f64()));
+        plain.or_else(|| Some(synod_front::flag_values::duration("", word).ok()?.as_secs_f64()));
     seconds.ok_or_else(|| "expected a duration such as 10, 10s, 500ms or 1m".to_owned())
 }

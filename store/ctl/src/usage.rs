@@ -3,7 +3,7 @@
 
 use std::process::ExitCode;
 
-use synod_front::values::ConfigError;
+use synod_front::flag_values::ConfigError;
 
 use super::errors::Refusal;
 use super::style::Style;

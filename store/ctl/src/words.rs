@@ -7,7 +7,7 @@
 use std::ffi::OsString;
 
 use clap::{Arg, ArgAction, Command};
-use synod_front::values::boolean;
+use synod_front::flag_values::boolean;
 use synod_member::config::{Kind, all_flags};
 
 /// The switches that `snapshot restore` has in addition to a member's. That command parses its

@@ -41,7 +41,7 @@
 //! | [`contract`] | the guarantees of a protocol, and the errors for the rest |
 //! | [`intercept`] | the demo's hook for recording and forging responses |
 //! | [`spans`] | distributed tracing |
-//! | [`metrics`], [`status`], [`values`], `background` | metrics, gRPC status, parsing of flags, background threads |
+//! | [`metrics`], [`status`], [`flag_values`], `background` | metrics, gRPC status, parsing of flags, background threads |
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may block"))]
 
@@ -54,6 +54,7 @@ pub mod call;
 pub mod contract;
 pub mod convert;
 pub mod fairness;
+pub mod flag_values;
 pub mod fuzzing;
 pub mod grpc;
 pub mod http;
@@ -67,6 +68,5 @@ pub mod service;
 pub mod spans;
 pub mod status;
 pub mod tls;
-pub mod values;
 mod websocket;
 pub use synod_net::unlabelled;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use synod::engine::first_command_number;
 use synod_core::NodeId;
-use synod_front::values::Address;
+use synod_front::flag_values::Address;
 
 use crate::config::{InitialCluster, Settings};
 use crate::error::DataDirError;

@@ -16,7 +16,7 @@ use std::path::Path;
 use synod_core::Level;
 use synod_core::repair::is_damage;
 use synod_core::{Members, NodeId};
-use synod_front::values::Address;
+use synod_front::flag_values::Address;
 
 use crate::error::DataDirError;
 use crate::layout::paths::Paths;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use synod_front::flag_values::{Address, Place};
 use synod_front::listener::Port;
 use synod_front::tls::PlainText;
-use synod_front::values::{Address, Place};
 use synod_net::{Listener, PeerListener, TlsPort, listen, listen_unix};
 
 use crate::config::Settings;

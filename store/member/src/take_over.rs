@@ -8,7 +8,7 @@
 
 use synod_core::NodeId;
 use synod_etcd_files::directory::Until;
-use synod_front::values::Address;
+use synod_front::flag_values::Address;
 
 use crate::config::Settings;
 use crate::error::MemberError;

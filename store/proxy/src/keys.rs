@@ -10,7 +10,7 @@ use std::io::{Read as _, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
-use synod_front::values::ConfigError;
+use synod_front::flag_values::ConfigError;
 use synod_protocols::pbft::Keys;
 
 /// Bytes of a key file; a larger one is refused.

@@ -48,6 +48,7 @@ pub use self::settings::{Endpoint, Settings};
 pub use self::state::Proxy;
 use crate::keys::read_public;
 use synod_front::contract::Contract;
+use synod_front::flag_values::{ConfigError, Place};
 use synod_front::http::{Front, Scope};
 use synod_front::listener::{Port, check_system_clock, serve_listener};
 use synod_front::metrics::{Detail, Metrics};
@@ -55,7 +56,6 @@ use synod_front::options::ConnectionLimits;
 use synod_front::service;
 use synod_front::service::Service;
 use synod_front::tls::PlainText;
-use synod_front::values::{ConfigError, Place};
 use synod_tls::server::ServerFiles;
 
 /// How long requests in flight may take once the proxy was asked to stop. Their connections are

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_client::ServerAddress;
+use synod_front::flag_values::Address;
 use synod_front::http::Access;
 use synod_front::intercept::Interceptor;
-use synod_front::values::Address;
 use synod_tls::client::ClientSide;
 use synod_tls::server::ServerFiles;
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
+use synod_front::flag_values::Address;
 use synod_front::http::Access;
-use synod_front::values::Address;
 use synod_member::config::{LogFormat, LogOutput};
 use synod_member::contract;
 use synod_member::protocol::{self, Chosen};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
-use synod_front::values::Address;
+use synod_front::flag_values::Address;
 use synod_member::config::{DEFAULT_TOKEN, InitialCluster};
 use synod_member::{ScaleRequest, Scaled};
 use synod_tls::Rules;

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
-use synod_front::values::duration;
+use synod_front::flag_values::duration;
 use synod_member::config::{self, Invocation, Support, all_flags};
 use synod_rig::Port;
 

@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 use synod_kv::auth::Caller;
 
 use super::keys::{METHODS, Method, Signer, Verifier};
-use crate::values::{self, ConfigError};
+use crate::flag_values::{self, ConfigError};
 
 /// How long a token is valid unless `ttl` says otherwise.
 const TTL_DEFAULT: Duration = Duration::from_secs(300);
@@ -99,7 +99,7 @@ impl<'a> JwtOptions<'a> {
                 "priv-key" => &mut private,
                 "pub-key" => &mut public,
                 "ttl" => {
-                    ttl = values::duration("auth-token=jwt,ttl", value)?;
+                    ttl = flag_values::duration("auth-token=jwt,ttl", value)?;
                     continue;
                 }
                 _ => return Err(wrong(format!("unknown option '{name}'"))),

@@ -11,9 +11,9 @@ use http::{HeaderMap, HeaderValue};
 use super::session::{self, Token};
 use crate::call::origin::{Origin, Remote};
 use crate::contract::Level;
+use crate::flag_values;
 use crate::spans::Parent;
 use crate::status::{self, Code, Status};
-use crate::values;
 
 /// The metadata that affects a call.
 #[derive(Clone, Debug, Default)]
@@ -164,7 +164,7 @@ fn parse_consistency(value: &[u8]) -> Result<Level, Status> {
 
 fn parse_staleness(value: &[u8]) -> Result<Duration, Status> {
     let text = std::str::from_utf8(value).unwrap_or("?");
-    values::duration("synod-max-staleness", text).map_err(|_| {
+    flag_values::duration("synod-max-staleness", text).map_err(|_| {
         Status::new(
             Code::InvalidArgument,
             "synod: synod-max-staleness must be a duration such as 500ms, 2s or 1m",

@@ -17,8 +17,8 @@ use crate::backend::{MemberInfo, spelled_as_known};
 use crate::call::origin::Origin;
 use crate::call::payload::Payload;
 use crate::contract::{Call, Level};
+use crate::flag_values::{Address, Scheme, added_member_id};
 use crate::status::{Code, Status};
-use crate::values::{Address, Scheme, added_member_id};
 
 /// Peer URLs of an added member.
 const ADDRESSES_MAX: usize = 64;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_front::auth::{AuthOptions, Jwt, TokenKind};
-use synod_front::values::ConfigError;
+use synod_front::flag_values::ConfigError;
 
 use super::root_password;
 use super::values::Values;

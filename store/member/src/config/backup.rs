@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use synod_backup::host::Host;
 use synod_backup::{Key, Location, Options, System, Target, Timestamp};
-use synod_front::values::{self, ConfigError};
+use synod_front::flag_values::{self, ConfigError};
 
 use super::values::Values;
 use crate::layout::{has_member, is_vacant};
@@ -190,7 +190,7 @@ fn key(values: &Values, flag: &str) -> Result<Option<Key>, ConfigError> {
 /// What was expected.
 pub fn age(text: &str) -> Result<Duration, String> {
     let text: String = text.split_whitespace().collect();
-    let parse = |text: &str| values::duration("", text).ok();
+    let parse = |text: &str| flag_values::duration("", text).ok();
     let duration = match text.split_once('d') {
         // Go's syntax has no days, so they are parsed as hours and multiplied.
         Some((days, rest)) if days.parse::<f64>().is_ok() => parse(&format!("{days}h"))

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use sha1::Sha1;
 use sha2::{Digest, Sha256};
 use synod_core::NodeId;
-use synod_front::values::{Address, ConfigError, first_eight};
+use synod_front::flag_values::{Address, ConfigError, first_eight};
 
 /// The default of `--initial-cluster-token`, as in etcd.
 pub const DEFAULT_TOKEN: &str = "etcd-cluster";

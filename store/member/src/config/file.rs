@@ -10,7 +10,7 @@ use std::io::Read;
 
 use serde_json::{Map, Number, Value};
 use serde_saphyr::DuplicateKeyPolicy;
-use synod_front::values::ConfigError;
+use synod_front::flag_values::ConfigError;
 
 use super::flags;
 use super::keys::{self, Meaning};

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_front::values::{Address, ConfigError};
+use synod_front::flag_values::{Address, ConfigError};
 
 use super::cluster::InitialCluster;
 use super::values::Values;

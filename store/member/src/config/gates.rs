@@ -1,7 +1,7 @@
 //! `--feature-gates NAME=true,...`: the names that later releases of etcd use for existing boolean
 //! flags.
 
-use synod_front::values::ConfigError;
+use synod_front::flag_values::ConfigError;
 
 /// Each gate and its flag.
 const GATES: &[(&str, &str)] = &[

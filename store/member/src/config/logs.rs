@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::Value;
-use synod_front::values::ConfigError;
+use synod_front::flag_values::ConfigError;
 
 use super::values::{Values, one_of};
 

@@ -42,4 +42,4 @@ pub use upkeep::{AutoCompaction, CorruptionChecks, Upkeep};
 pub use values::Values;
 pub use witness::WitnessOptions;
 
-pub use synod_front::values::{Address, ConfigError};
+pub use synod_front::flag_values::{Address, ConfigError};

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_front::values::ConfigError;
+use synod_front::flag_values::ConfigError;
 
 use super::values::{ValueSource, Values, known};
 use super::{file, flags, root_password};
@@ -92,7 +92,7 @@ fn check_restrictions_kept(
     path: &str,
 ) -> Result<(), ConfigError> {
     let restricts = |name: &str, value: &str| {
-        !matches!(value, "" | "*") && synod_front::values::boolean(name, value) != Ok(false)
+        !matches!(value, "" | "*") && synod_front::flag_values::boolean(name, value) != Ok(false)
     };
     // An empty --auth-token is a restriction too: it turns logins by password off.
     let drops_empty_token =

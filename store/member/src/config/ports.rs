@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use synod_front::values::{Address, ConfigError, Place};
+use synod_front::flag_values::{Address, ConfigError, Place};
 
 use super::values::Values;
 

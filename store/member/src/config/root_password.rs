@@ -5,7 +5,7 @@ use std::fmt;
 
 use synod_front::auth::PASSWORD_BYTES_MAX;
 use synod_front::contract::{Cell, Contract};
-use synod_front::values::ConfigError;
+use synod_front::flag_values::ConfigError;
 
 use super::values::Values;
 use super::{file, flags};

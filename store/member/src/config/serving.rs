@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use synod_front::flag_values::{Address, ConfigError};
 use synod_front::http::Access;
 use synod_front::metrics::Detail;
 use synod_front::service;
 use synod_front::spans::TraceOptions;
-use synod_front::values::{Address, ConfigError};
 
 use super::auth;
 use super::values::{Values, one_of};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use synod_front::values::ConfigError;
+use synod_front::flag_values::ConfigError;
 
 use super::backup;
 use super::founding::Founding;

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use synod_front::values::{Address, ConfigError, Scheme};
+use synod_front::flag_values::{Address, ConfigError, Scheme};
 use synod_net::{Certificate, PeerTls, PortTls};
 use synod_tls::choices::Choices;
 use synod_tls::client::ClientFiles;

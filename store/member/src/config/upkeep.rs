@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use synod_front::values::{self, ConfigError};
+use synod_front::flag_values::{self, ConfigError};
 use synod_kv::values::Options;
 
 use super::values::{Values, one_of};
@@ -100,7 +100,7 @@ impl Upkeep {
             cache_bytes,
             cache_bytes_min,
             scrub_bytes_per_second,
-            scrub_interval: values::duration("scrub-interval", values.get("scrub-interval"))?,
+            scrub_interval: flag_values::duration("scrub-interval", values.get("scrub-interval"))?,
             compaction: auto_compaction(values)?,
             corruption,
         })
@@ -126,11 +126,11 @@ fn auto_compaction(values: &Values) -> Result<AutoCompaction, ConfigError> {
                          such as 5m"
                     )));
                 }
-                Err(_) => values::duration(FLAG, text)?,
+                Err(_) => flag_values::duration(FLAG, text)?,
             };
             Ok(if span.is_zero() { AutoCompaction::Off } else { AutoCompaction::Periodic(span) })
         }
-        "revision" => match values::integer(FLAG, text, 0, i64::MAX)? {
+        "revision" => match flag_values::integer(FLAG, text, 0, i64::MAX)? {
             0 => Ok(AutoCompaction::Off),
             revisions => Ok(AutoCompaction::Revision(revisions)),
         },

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use synod_front::values::{self, Address, ConfigError};
+use synod_front::flag_values::{self, Address, ConfigError};
 
 use super::{flags, gates};
 use crate::flag::{Flag, Kind, Support};
@@ -37,17 +37,17 @@ impl Values {
 
     /// The value of a boolean flag.
     pub(super) fn boolean(&self, name: &str) -> Result<bool, ConfigError> {
-        values::boolean(name, self.get(name))
+        flag_values::boolean(name, self.get(name))
     }
 
     /// The value of a flag that takes a whole number.
     pub(super) fn integer(&self, name: &str, min: i64, max: i64) -> Result<i64, ConfigError> {
-        values::integer(name, self.get(name), min, max)
+        flag_values::integer(name, self.get(name), min, max)
     }
 
     /// The value of a flag that takes a duration.
     pub(super) fn duration(&self, name: &str) -> Result<Duration, ConfigError> {
-        values::duration(name, self.get(name))
+        flag_values::duration(name, self.get(name))
     }
 
     /// The value of a flag that takes a path, if it is not empty.
@@ -57,12 +57,12 @@ impl Values {
 
     /// The value of a flag that takes addresses.
     pub(super) fn list(&self, name: &str) -> Result<Vec<Address>, ConfigError> {
-        values::list(name, self.get(name))
+        flag_values::list(name, self.get(name))
     }
 
     /// The value of a flag that takes addresses to listen on.
     pub(super) fn bind_list(&self, name: &str) -> Result<Vec<Address>, ConfigError> {
-        values::bind_list(name, self.get(name))
+        flag_values::bind_list(name, self.get(name))
     }
 
     /// The value of a flag that takes names, separated by commas.
@@ -129,7 +129,7 @@ impl Values {
         from: ValueSource,
     ) -> Result<(), ConfigError> {
         if flag.kind == Kind::Switch {
-            values::boolean(flag.name, &value)?;
+            flag_values::boolean(flag.name, &value)?;
         }
         if flag.name == "feature-gates" {
             for (switch, value) in gates::switches(&value)? {
@@ -147,11 +147,13 @@ impl Values {
             Support::Told(instead) => {
                 let differs = match flag.kind {
                     Kind::Switch => {
-                        values::boolean(flag.name, &value)
-                            != values::boolean(flag.name, flag.default)
+                        flag_values::boolean(flag.name, &value)
+                            != flag_values::boolean(flag.name, flag.default)
                     }
                     Kind::Value => {
-                        match [&value, flag.default].map(|text| values::duration(flag.name, text)) {
+                        match [&value, flag.default]
+                            .map(|text| flag_values::duration(flag.name, text))
+                        {
                             [Ok(given), Ok(default)] => given != default,
                             _ => value != flag.default,
                         }
@@ -174,7 +176,9 @@ pub(super) fn one_of(flag: &str, value: &str, allowed: &str) -> ConfigError {
 /// Refuses a `value` that is not among the accepted `values`, with `lacks` as the reason.
 fn check_only(flag: &Flag, value: &str, values: &[&str], lacks: &str) -> Result<(), ConfigError> {
     let same = |allowed: &&str| match flag.kind {
-        Kind::Switch => values::boolean(flag.name, value) == values::boolean(flag.name, allowed),
+        Kind::Switch => {
+            flag_values::boolean(flag.name, value) == flag_values::boolean(flag.name, allowed)
+        }
         Kind::Value => *allowed == value,
     };
     if values.iter().any(same) {

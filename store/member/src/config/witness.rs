@@ -6,7 +6,7 @@ use std::time::Duration;
 use synod::BoxError;
 use synod::witness::{Bucket, Store, Stores};
 use synod_backup::Location;
-use synod_front::values::ConfigError;
+use synod_front::flag_values::ConfigError;
 use synod_net::{PeerSecurity, PeerTls};
 use synod_tls::Rules;
 use synod_tls::client::ClientFiles;

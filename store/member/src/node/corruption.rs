@@ -16,7 +16,7 @@ use synod_core::NodeId;
 use synod_front::backend::{Backend, MemberInfo};
 use synod_front::background::run_long;
 use synod_front::contract::{Call, Level};
-use synod_front::values::Address;
+use synod_front::flag_values::Address;
 use synod_kv::op::{Alarm, AlarmAction, AlarmKind, Op};
 use synod_net::PeerSecurity;
 use tokio::time::{sleep, timeout};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use synod_front::contract::{Cell, Offer};
-use synod_front::values::ConfigError;
+use synod_front::flag_values::ConfigError;
 use synod_protocols::causal::{Causal, Options};
 
 use super::{Chosen, OptionSources, Served};

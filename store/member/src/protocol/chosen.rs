@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_front::values::{self, ConfigError};
+use synod_front::flag_values::{self, ConfigError};
 
 use super::Row;
 use crate::flag::Kind;
@@ -34,7 +34,7 @@ impl Chosen {
                 )));
             };
             if flag.kind == Kind::Switch {
-                values::boolean(name, value)?;
+                flag_values::boolean(name, value)?;
             }
             chosen.0.insert(flag.name, (*value).to_owned());
         }
@@ -61,7 +61,7 @@ impl Chosen {
     /// # Errors
     /// One sentence with the allowed values.
     pub fn switch(&self, flag: &str) -> Result<bool, ConfigError> {
-        values::boolean(flag, self.text(flag))
+        flag_values::boolean(flag, self.text(flag))
     }
 
     /// An integer in `min..=max`.
@@ -69,7 +69,7 @@ impl Chosen {
     /// # Errors
     /// One sentence with the allowed values.
     pub fn integer(&self, flag: &str, min: i64, max: i64) -> Result<i64, ConfigError> {
-        values::integer(flag, self.text(flag), min, max)
+        flag_values::integer(flag, self.text(flag), min, max)
     }
 
     /// A duration such as `500ms`.
@@ -77,7 +77,7 @@ impl Chosen {
     /// # Errors
     /// One sentence with the allowed values.
     pub fn span(&self, flag: &str) -> Result<Duration, ConfigError> {
-        values::duration(flag, self.text(flag))
+        flag_values::duration(flag, self.text(flag))
     }
 
     /// One of these words.

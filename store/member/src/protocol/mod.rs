@@ -21,7 +21,7 @@ use std::time::Duration;
 pub use synod_core::Coordinator;
 use synod_core::{AnyOptions, AnyRecord, Described, Members, NodeId, Properties, ProtocolType};
 use synod_front::contract::Offer;
-use synod_front::values::{Address, ConfigError};
+use synod_front::flag_values::{Address, ConfigError};
 use synod_proxy::testimony::signer::Signing;
 
 pub use self::chosen::Chosen;

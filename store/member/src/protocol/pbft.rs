@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use synod_core::NodeId;
 use synod_front::contract::{Cell, Offer};
-use synod_front::values::ConfigError;
+use synod_front::flag_values::ConfigError;
 use synod_protocols::pbft::{Digest, Keys, Options, Pbft, Subject};
 use synod_proxy::keys::{read_public, read_secret};
 use synod_proxy::testimony::signer::Signing;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use synod_core::AnyRecord;
 use synod_front::contract::{Cell, Offer};
-use synod_front::values::ConfigError;
+use synod_front::flag_values::ConfigError;
 use synod_protocols::pow::{self, Mining, Options, Pow, Record};
 
 use super::{Chosen, DiskLoss, OptionSources, Served};

@@ -1,7 +1,7 @@
 //! Serves Raft.
 
 use synod_front::contract::Offer;
-use synod_front::values::ConfigError;
+use synod_front::flag_values::ConfigError;
 use synod_protocols::raft::{Options, Raft};
 
 use super::{Chosen, LEADER_PRIORITY, LEASE_READS, OptionSources, Served};

@@ -45,7 +45,7 @@ fn agree<'a>(members: &[usize], singular: &'a str, plural: &'a str) -> &'a str {
 }
 
 fn parse_delay(typed: &str) -> Result<Duration> {
-    match synod_front::values::duration("", typed) {
+    match synod_front::flag_values::duration("", typed) {
         Ok(delay) if delay <= DELAY_MAX => Ok(delay),
         _ => bail!(
             "'{}' is no delay; expected a duration up to {DELAY_MAX:?} with its unit, such as 300ms or 2s",

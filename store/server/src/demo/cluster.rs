@@ -17,7 +17,7 @@ use synod_client::Client;
 use synod_ctl::demo_link::{DemoMember, Overview, PROXY_NAME};
 use synod_front::call::session::NAME_HEADER;
 use synod_front::contract::{Cell, Contract};
-use synod_front::values::{Address, ConfigError};
+use synod_front::flag_values::{Address, ConfigError};
 use synod_member::config::Settings;
 use synod_member::protocol::{Coordinator, ServedProtocol};
 use synod_member::{Member, MemberError, Stopper};

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use hickory_resolver::TokioResolver;
 use synod_ctl::srv::{look_up, system_resolver};
-use synod_front::values::{self, Address};
+use synod_front::flag_values::{self, Address};
 use synod_member::config::Values;
 use synod_net::connect::resolve_alike;
 
@@ -35,7 +35,7 @@ pub(super) async fn find(values: &mut Values) -> Result<String> {
 }
 
 async fn find_with(resolver: &TokioResolver, values: &mut Values) -> Result<String> {
-    let advertised = values::list(ADVERTISE, values.get(ADVERTISE))?;
+    let advertised = flag_values::list(ADVERTISE, values.get(ADVERTISE))?;
     let domain = values.get("discovery-srv");
     let suffix = values.get("discovery-srv-name");
     let began = Instant::now();

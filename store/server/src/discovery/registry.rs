@@ -11,7 +11,7 @@ use prost::Message;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_client::{CallError, Client};
-use synod_front::values::duration;
+use synod_front::flag_values::duration;
 use synod_member::config::Values;
 use tokio::time::{sleep, timeout};
 
@@ -53,7 +53,7 @@ fn is_access_denied(error: &anyhow::Error) -> bool {
 impl Registry {
     /// Checks the `--discovery-*` flags, without connecting yet.
     fn new(values: &Values) -> Result<Registry> {
-        let is_on = |flag| synod_front::values::boolean(flag, values.get(flag));
+        let is_on = |flag| synod_front::flag_values::boolean(flag, values.get(flag));
         let security = Security::new(
             values.get("discovery-cacert"),
             values.get("discovery-cert"),
