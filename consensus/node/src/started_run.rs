@@ -79,7 +79,8 @@ impl StartedRun {
                 remembered = read_peer_records(disk);
             }
         }
-        // The operator's decision overrides whatever has stopped an earlier run.
+        // The operator's decision overrides whatever has stopped an earlier run. A forced start
+        // counts as a restore: its cluster of one is intended, and no founder that lost its disk.
         if matches!(state, DirectoryState::Restored | DirectoryState::Forced) {
             runs.is_restored = true;
             runs.usability = Usability::Usable;

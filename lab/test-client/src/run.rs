@@ -52,6 +52,8 @@ impl<'a> Run<'a> {
         let listener = TcpListener::bind(endpoint).await.with_context(|| {
             format!("cannot listen on {endpoint} (choose another port with --port)")
         })?;
+        // A client that discovers the members must not bypass the relay. So the members advertise
+        // its ports: one each if the scenario has to tell them apart.
         let mut listeners = vec![(listener, Route::Balanced)];
         let mut advertised = Vec::new();
         if scenario == Scenario::Partition {
@@ -96,6 +98,7 @@ impl<'a> Run<'a> {
         self.store.check_members()?;
         let mut recorder = self.relay.recorder();
         recorder.flush()?;
+        // The run's clock leaves out these waits, so a busy machine makes no program look stuck.
         recorder.sample_cpu_wait(self.program.id());
         match self.program.exit_status() {
             Some(status) => Err(Stop::Exited(status)),

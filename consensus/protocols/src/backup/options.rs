@@ -41,14 +41,17 @@ impl Options {
     fn own_rules(&self) -> impl IntoIterator<Item = (bool, &'static str)> + use<> {
         let is_async = self.replication == Replication::Async;
         [
+            // One lost message is sent again with the next heartbeat, and must not exclude a backup.
             (
                 self.backup_timeout < self.heartbeat * 2,
                 "backup_timeout must be at least two heartbeats",
             ),
+            // A dead backup blocks synchronous writes for this long, so more is probably a wrong unit.
             (
                 self.backup_timeout > Duration::from_secs(3600),
                 "backup_timeout must be at most an hour",
             ),
+            // The lease lasts for their difference, and an asynchronous primary writes only under it.
             (
                 is_async && self.clock_drift_max >= self.election_timeout,
                 "clock_drift_max must be below election_timeout",

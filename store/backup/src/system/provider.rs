@@ -127,6 +127,7 @@ fn options(prefix: &str, defaults: Vec<(String, String)>) -> Result<Vec<(String,
     {
         let endpoints = ["ENDPOINT", "ENDPOINT_URL", "ENDPOINT_URL_S3", "STORAGE_ENDPOINT"];
         if endpoints.contains(&&name[prefix.len()..]) {
+            // Errors of requests quote the URL, so its password would reach the log.
             let url = Url::parse(&value).ok().filter(|url| url.password().is_none());
             match url.as_ref().map(Url::scheme) {
                 Some("https") => {}
