@@ -180,6 +180,9 @@ fn denied_and_allowed_rules() {
     let denied = run("--deny=lost-key", "--bug=lost-key");
     denied.assert(1, &[("lease-expiry", "failed")]);
     assert!(denied.file("junit.xml").contains(r#"<failure type="lost-key""#));
+    let untested = run("--deny=silent-watch", "--bug=lost-key");
+    untested.assert(0, &[("lease-expiry", "warning")]);
+    assert!(untested.output.contains("silent-watch was not tested"), "{}", untested.output);
     run("--allow=dead-lease,lost-key", "--bug=dead-lease").assert(0, &[("lease-expiry", "passed")]);
     test(&["--deny=watch-gap", "--allow-gaps"], &["true"]).assert(2, &[]);
 }

@@ -38,7 +38,7 @@ pub struct Args {
     pub(crate) observe: Duration,
     /// Fail if the program breaks one of these rules, instead of warning
     #[arg(long, value_name = "RULES", value_delimiter = ',')]
-    deny: Vec<Rule>,
+    pub(crate) deny: Vec<Rule>,
     /// Do not report these rules
     #[arg(long, value_name = "RULES", value_delimiter = ',')]
     allow: Vec<Rule>,

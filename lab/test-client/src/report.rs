@@ -150,7 +150,7 @@ impl Outcome {
             for message in finding.excerpt.lines() {
                 _ = writeln!(out, "  {message}");
             }
-            _ = writeln!(out, "  Fix: {}", finding.rule.fix());
+            _ = writeln!(out, "  Fix: {}", finding.fix);
         }
         if self.findings.len() > PRINTED_FINDINGS_MAX {
             _ = writeln!(out, "  results.json has all {} findings.", self.findings.len());
@@ -211,7 +211,7 @@ fn finding_json(finding: &Finding) -> Value {
         "revisions": finding.revisions,
         "summary": finding.summary,
         "messages": finding.excerpt.lines().iter().map(|line| line.trim_start()).collect::<Vec<_>>(),
-        "fix": finding.rule.fix(),
+        "fix": finding.fix,
     })
 }
 
@@ -319,10 +319,30 @@ impl<'a> Report<'a> {
         } else if self.is_inconclusive() {
             self.print("If the program's requests come late, raise --observe.\n");
         }
+        self.warn_of_untested_rules();
         let results: Value = self.outcomes.iter().map(Outcome::json).collect();
         let path = directory.join("results.json");
         std::fs::write(&path, format!("{results:#}\n"))
             .with_context(|| format!("cannot write {}", path.display()))
+    }
+
+    /// A rule of `--deny` guards nothing without its scenario. That fails no test, because users
+    /// also deny all warnings of a program that needs only a part of etcd.
+    fn warn_of_untested_rules(&self) {
+        for rule in &self.args.deny {
+            let scenario = rule.scenario();
+            let is_tested = self
+                .outcomes
+                .iter()
+                .any(|outcome| outcome.scenario == scenario && !outcome.faults.is_empty());
+            if !is_tested && self.exit_status() == 0 {
+                self.print(&format!(
+                    "Warning: {} was not tested, because {} was not exercised. To require that scenario, name it in --only.\n",
+                    rule.name(),
+                    scenario.name()
+                ));
+            }
+        }
     }
 
     /// Writes the report of `--junit`. `error` says why the test could not run to its end.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::excerpt::Excerpt;
+use crate::scenario::Scenario;
 
 /// A mistake that a program can make. Failures come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -37,8 +38,20 @@ impl Rule {
         matches!(self, Rule::DeadWatch | Rule::WatchGap | Rule::DeadLease | Rule::DeadToken)
     }
 
+    /// The scenario that is meant to show a breach of the rule.
+    pub(crate) fn scenario(self) -> Scenario {
+        match self {
+            Rule::DeadWatch => Scenario::Compaction,
+            Rule::WatchGap => Scenario::Reconnect,
+            Rule::DeadLease | Rule::LostKey => Scenario::LeaseExpiry,
+            Rule::DeadToken => Scenario::TokenExpiry,
+            Rule::DoubleWrite => Scenario::WriteTimeout,
+            Rule::SilentWatch => Scenario::Partition,
+        }
+    }
+
     /// The usual fix.
-    pub(crate) fn fix(self) -> &'static str {
+    pub(super) fn fix(self) -> &'static str {
         match self {
             Rule::DeadWatch => {
                 "Watch in a loop. When the watch ends, list the keys again, and watch from the \
@@ -84,6 +97,7 @@ pub(crate) struct Finding {
     /// The revisions that `summary` names.
     pub(crate) revisions: Vec<i64>,
     pub(crate) summary: String,
+    pub(crate) fix: &'static str,
     pub(crate) excerpt: Excerpt,
     /// Whether it fails the test, or is a warning.
     pub(crate) is_failure: bool,
@@ -92,8 +106,15 @@ pub(crate) struct Finding {
 impl Finding {
     /// A finding that names no key and no revision.
     pub(super) fn new(rule: Rule, summary: String, excerpt: &Excerpt) -> Finding {
-        let (excerpt, is_failure) = (excerpt.clone(), rule.is_failure());
-        Finding { rule, key: None, revisions: Vec::new(), summary, excerpt, is_failure }
+        Finding {
+            rule,
+            key: None,
+            revisions: Vec::new(),
+            summary,
+            fix: rule.fix(),
+            excerpt: excerpt.clone(),
+            is_failure: rule.is_failure(),
+        }
     }
 }
 

@@ -232,6 +232,16 @@ fn dead_tokens() {
     assert_eq!(after_expiry(&[refusal()]), []);
 }
 
+/// A watch that dies of an expired token gets the advice to log in again.
+#[test]
+fn a_refused_watch_needs_a_login() {
+    let error = Some("etcdserver: invalid auth token".to_owned());
+    let refusal = Event::Other { method: Method::Watch, error };
+    let fix = |events: &[Event]| assess(events, 100, POLICY).findings[0].fix;
+    assert!(fix(&[watch(1, 5), BREAK, refusal.clone()]).contains("log in again"));
+    assert!(fix(&[watch(1, 5), BREAK, refusal, watch(2, 5), BREAK]).contains("Watch in a loop"));
+}
+
 /// A finding quotes its fault after any number of messages, also if its watch is younger.
 #[test]
 fn findings_quote_their_faults() {

@@ -39,6 +39,8 @@ struct WatchedRange {
     ended_at: Option<Duration>,
     /// The watches from a compacted revision since the last working watch.
     compacted_attempts: usize,
+    /// Whether the last refusal of a watch since the last working one was for an expired token.
+    has_expired_token: bool,
     gap: Option<Gap>,
     /// When the range was first watched. It is `None` once the range has replaced another one.
     new_since: Option<Duration>,
@@ -91,6 +93,7 @@ impl Watches {
             Event::Other { method: Method::Watch, error: Some(_) } => {
                 for state in self.ranges.values_mut().filter(|state| state.ended_at.is_some()) {
                     state.excerpt.push(record);
+                    state.has_expired_token = record.event.is_token_refusal();
                 }
             }
             _ => {}
@@ -244,6 +247,7 @@ impl WatchedRange {
     /// Notes a working watch whose first revision is `start`.
     fn resume(&mut self, start: i64, at: Duration) {
         self.compacted_attempts = 0;
+        self.has_expired_token = false;
         self.gap.take_if(|gap| start <= gap.first);
         let was_ended = self.ended_at.take().is_some();
         let first = self.known_revision + 1;
@@ -261,7 +265,12 @@ impl WatchedRange {
         if attempts > 1 {
             summary += &format!(" The program asked {attempts} times for a compacted revision.");
         }
-        self.finding(Rule::DeadWatch, range, summary)
+        let mut finding = self.finding(Rule::DeadWatch, range, summary);
+        // Watching again does not help while the token is refused.
+        if self.has_expired_token {
+            finding.fix = Rule::DeadToken.fix();
+        }
+        finding
     }
 
     fn silent_watch(&self, range: &KeyRange, seconds: f64) -> Finding {
