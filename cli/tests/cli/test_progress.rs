@@ -32,6 +32,20 @@ fn later_writes_do_not_hide_a_stuck_replica() {
     expect(&sandbox, &arguments, None, "replication seems stuck");
 }
 
+/// A node that answers no read is named, and its replication is not blamed.
+#[test]
+fn a_silent_replica_is_named() {
+    if !has_namespaces() {
+        return;
+    }
+    let sandbox = Sandbox::new();
+    describe(&sandbox, SET);
+    let flags = "--node-count 2 --time-limit 3 --recovery-time 1 --convergence-time 0 --rate 10";
+    let arguments =
+        format!("--server set.yaml {flags} --schedule pause@0.5+0.5:n2 deaf-after-pause");
+    expect(&sandbox, &arguments, None, "n2 still answered no read");
+}
+
 /// A fault with the target `same` follows the node and the moment of the previous one.
 #[test]
 fn a_second_fault_hits_the_same_node() {

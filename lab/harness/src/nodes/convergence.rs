@@ -65,8 +65,8 @@ fn describe_reads(reads: &[ReplicaRead], names: &[String]) -> String {
 pub(super) enum Comparison {
     /// Replicas that agree at the first comparison were not late.
     Agreed { was_late: bool },
-    /// `catching_up` is a replica that has changed lately.
-    Differed { catching_up: Option<usize>, difference: String },
+    /// `catching_up` is a replica that has changed lately, and `failing` one whose last read has failed.
+    Differed { catching_up: Option<usize>, failing: Option<usize>, difference: String },
 }
 
 impl ProgramRun<'_> {
@@ -126,6 +126,7 @@ impl ProgramRun<'_> {
             }
             was_late = true;
             let difference = describe_reads(&reads, &self.program.nodes);
+            let failing = reads.iter().find(|read| read.value.is_none()).map(|read| read.node);
             for ReplicaRead { node, value } in reads {
                 // Only two different answers of one node show that it is catching up. A failed read
                 // does not, and neither does the node's first answer.
@@ -140,7 +141,7 @@ impl ProgramRun<'_> {
             if self.has_passed(deadline) {
                 let lately = self.now() - (self.now() - start) / 3;
                 let catching_up = last_change.filter(|(_, at)| *at >= lately).map(|(node, _)| node);
-                return Ok(Comparison::Differed { catching_up, difference });
+                return Ok(Comparison::Differed { catching_up, failing, difference });
             }
             self.wait(COMPARISON_INTERVAL)?;
         }

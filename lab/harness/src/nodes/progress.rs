@@ -77,7 +77,13 @@ impl ProgramRun<'_> {
                 self.warnings.push(format!("a replica was late: the replicas agreed only {when}"));
             }
             Comparison::Agreed { .. } => {}
-            Comparison::Differed { catching_up, difference } => {
+            Comparison::Differed { failing: Some(node), .. } => {
+                let name = &self.nodes[node].name;
+                self.report_stall(format!(
+                    "stuck without a fault: {name} still answered no read {when}; if your nodes may need longer, raise --recovery-time"
+                ));
+            }
+            Comparison::Differed { catching_up, difference, .. } => {
                 let cause = match catching_up {
                     Some(node) => format!("{} was still catching up", self.nodes[node].name),
                     None => "replication seems stuck".to_owned(),
