@@ -9,9 +9,7 @@ demo:
 
 # After an edit of a protocol, such as raft: its tests, the bug scripts, 200 seeds and the small searches.
 loop protocol:
-    @grep -q '^ *{{protocol}}: ' consensus/protocols/src/described.rs || { echo 'consensus/protocols/src/described.rs lists the protocols' >&2; exit 2; }
-    cargo test --workspace --test protocols
-    SYNOD_SEEDS=200 cargo test --workspace --test simulate --test search -- ::{{protocol}}::all_faults scripts_find_their_mutants both_protocols_pass
+    tests/loop {{protocol}}
 
 # All tests except those of real processes.
 everyday *args:

@@ -2,8 +2,9 @@
 //! way.
 
 use synod_sim::mutants::Mutant;
+use synod_sim::trace::Recorder;
 use synod_simulate::hunt::{self, Evidence, Finding, Hunt};
-use synod_store_sim::protocols::{ALL, Simulator};
+use synod_store_sim::protocols::{ALL, RAFT, Simulator};
 
 /// The number of shares, each of which takes at most about 25 CPU seconds.
 const SHARES: usize = 20;
@@ -69,6 +70,27 @@ fn searches_find_a_share_of_the_mutants() {
     assert_found(
         mutants().filter(|(_, mutant)| !hunt::is_scripted(*mutant)).skip(share).step_by(SHARES),
     );
+}
+
+/// `tests/loop` catches at least 25 mutants of Raft, by a script or by the seeds of `all_faults`.
+#[test]
+#[ignore = "long run: just prove"]
+fn the_loop_catches_most_mutants_of_raft() {
+    let fails_a_seed = |mutant: Mutant| {
+        let mut options = crate::run_options("all", 15);
+        options.options.push(("mutant".to_owned(), mutant.name.to_string()));
+        (0..200).any(|seed| {
+            RAFT.run(seed, &options, Recorder::default()).expect("it runs").violation.is_some()
+        })
+    };
+    let own = RAFT.mutants().into_iter().filter(|mutant| mutant.part == "raft");
+    let (caught, missed): (Vec<Mutant>, Vec<Mutant>) =
+        own.partition(|mutant| hunt::is_scripted(*mutant) || fails_a_seed(*mutant));
+    println!("the loop catches {} of {}", caught.len(), caught.len() + missed.len());
+    for mutant in missed {
+        println!("missed: {}", mutant.name);
+    }
+    assert!(caught.len() >= 25);
 }
 
 /// A single failing seed is not enough, and the page says so.
