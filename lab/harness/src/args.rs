@@ -1,10 +1,8 @@
 //! The flags that all subjects of `synod test` share: the load, the faults, the seeds and the
-//! output. A *subject* is what is tested: a program, a server, or the members of a cluster. As in
-//! Jepsen, the *nemesis* is the part of a test that injects faults.
+//! output.
 //!
-//! A *run* tests the subject once, with one seed. Its *schedule* is the list of its faults, which
-//! is drawn from the seed or given in `--schedule`. There, `kill@8+1:ack` kills a node at second 8
-//! for one second, and chooses the next node that acknowledges a write.
+//! In `--schedule`, `kill@8+1:ack` kills a node at second 8 for one second, and chooses the next
+//! node that acknowledges a write.
 //!
 //! The doc comments of the fields of [`Common`] are the text of `--help`. A flag is an `Option` if
 //! its default depends on the subject or on other flags. The parser `count::<N>` accepts the whole

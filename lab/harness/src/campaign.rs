@@ -1,12 +1,9 @@
-//! A *campaign* is all runs of one `synod test` command. This module runs a *subject*, the system
-//! under test, with one or many seeds, and stores and prints the results. On request it *shrinks* a
-//! failure: it looks for a smaller *schedule*, or list of faults, that still fails. A *trial* holds
-//! the parameters of one run.
+//! A *campaign* is all runs of one `synod test` command. This module runs a subject with one or
+//! many seeds, and stores and prints the results. On request it shrinks a failure.
 //!
 //! Each run gets a line in the terminal, and a directory below `--store`. That directory has the
-//! run's *page*, `run.html`. One run, the *reported* one, also gets a full report and decides the
-//! exit status. A run is *valid* if the subject behaved correctly, and *invalid* if it did not. It
-//! is *unknown* if it shows too little, or if the check of its results reached a limit.
+//! run's page, `run.html`. One run, the *reported* one, also gets a full report and decides the
+//! exit status.
 //!
 //! A seed fixes the faults and the random choices of the clients. It cannot fix the timers and
 //! threads of a real program, so a failure may not recur. Replay and shrinking therefore run a
@@ -206,8 +203,8 @@ fn check_faults(kinds: &[FaultKind], args: &Common, subject: &dyn Subject) -> an
         None => &[],
     };
     for &kind in kinds {
-        // A fault's *aim* is the rule that chooses its target. The aims of these faults are not
-        // drawn yet. Every subject supports a random target, so this checks only the kind.
+        // The aims of these faults are not drawn yet. Every subject supports a random target, so
+        // this checks only the kind.
         check_available(kind, &Aim::Random, subject)?;
     }
     for fault in scheduled {

@@ -9,10 +9,10 @@
 //! it judges that by what the clients saw: the node that was hit had acknowledged writes, and
 //! another node acknowledged one in the second half of the fault.
 //!
-//! An *exchange* is a client's request with its result. A fault's *row* is the number of the node
-//! that it hit, or `None` if it did not hit exactly one. Its *effect* is `None` if it changed
-//! nothing, as when a partition held back no message. A `leader` fault cuts off the leader, and
-//! *moves* to the successor whenever another node takes over.
+//! A fault's `row` is the number of the node that it hit, or `None` if it did not hit exactly one.
+//! Its *effect* is `None` if it changed nothing, as when a partition held back no message. A
+//! `leader` fault cuts off the leader, and *moves* to the successor whenever another node takes
+//! over.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

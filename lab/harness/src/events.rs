@@ -1,5 +1,5 @@
 //! Records the events of a run of `synod test` in bounded memory, for the diagram on the run's
-//! *page*, `run.html`.
+//! page.
 //!
 //! The diagram has a *row* for each node, followed by rows for others, such as the clients and the
 //! services. All times count from the start of the run.

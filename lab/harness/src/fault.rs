@@ -60,8 +60,7 @@ pub enum FaultKind {
     StartupPower,
     /// A node's wall clock is wrong.
     Clock,
-    /// Shell commands run on a node. The user defines them under this name in the *server file*,
-    /// the YAML file of `--server`.
+    /// Shell commands run on a node. The user defines them under this name in the server file.
     Command(&'static str),
 }
 

@@ -1,5 +1,4 @@
-//! Asks the checker (`synod_check`) for its verdict on a *history*, the record of the clients'
-//! operations in one run.
+//! Asks the checker for its verdict on the history of a run.
 //!
 //! The checker's search can take exponential time, so it gets a budget, and the verdict is unknown
 //! if that runs out. The checker's answer, a *ruling*, is then translated for the report and for

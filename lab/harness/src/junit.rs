@@ -1,6 +1,5 @@
 //! The report of `synod test --junit`: one test case for each run, in the XML format that CI
-//! systems read. A run is *valid* if it has passed, and *invalid* if it has found a bug. Otherwise
-//! it has no verdict, for example because the checker ran out of time.
+//! systems read. A run may have no verdict, for example because the checker ran out of time.
 
 use std::fmt::Write as _;
 use std::path::Path;

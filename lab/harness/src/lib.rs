@@ -1,9 +1,10 @@
 //! `synod test`: runs real processes under faults, and checks what their clients saw.
 //!
-//! A [`Subject`] is something that can be tested. In one *run* it starts its nodes, lets clients
-//! send requests (the *load*), injects faults meanwhile, and records the clients' operations (the
-//! *history*). A [`Trial`](subject::Trial) holds the parameters of a run, and an
-//! [`Outcome`](outcome::Outcome) its result. There are two subjects:
+//! A *subject* ([`Subject`]) is a system under test together with its clients. In one *run* it
+//! starts its nodes, lets clients send requests up to the time limit (the *load*), injects faults
+//! meanwhile, and records the clients' operations (the *history*). A *trial*
+//! ([`Trial`](subject::Trial)) holds the parameters of a run, and an [`Outcome`](outcome::Outcome)
+//! its result. There are two subjects:
 //!
 //! - `nodes` tests programs that speak the protocol of Maelstrom, Jepsen's workbench for
 //!   distributed systems: JSON messages on standard input and output. It also tests any server,
@@ -11,8 +12,23 @@
 //!   and `message` parses the protocol.
 //! - [`cluster`] tests real members of Synod or etcd through the etcd API.
 //!
-//! A *seed* fixes the random choices of a run. *Shrinking* repeats a failing run with fewer faults,
-//! to find those that the failure needs. Everything around a run is shared by both subjects:
+//! A *seed* fixes the random choices of a run. The run's *schedule* is the list of its faults, and
+//! a fault's *aim* is the rule that chooses its target or its moment. As in Jepsen, the *nemesis*
+//! is the part of a test that injects faults. *Shrinking* repeats a failing run with fewer faults,
+//! to find those that the failure needs.
+//!
+//! A *workload* decides what clients ask, what a reply means for the history, and what the history
+//! must satisfy. When all faults have ended, most workloads make *final reads* of all data, which
+//! show whether acknowledged writes have survived. An *exchange* is a client's request with its
+//! result and its times. The *server file* is the YAML file of `--server`, with the shell commands
+//! that run a server and its client.
+//!
+//! The *checker* (`synod_check`) decides whether a correct system could have produced the history.
+//! A run is *valid* if the subject behaved correctly, and *invalid* if it did not. It is *unknown*
+//! if it shows too little, or if the check reached a limit. A *figure* is a measurement for the
+//! report, such as the latency.
+//!
+//! Everything around a run is shared by both subjects:
 //!
 //! | module | contents |
 //! |---|---|

@@ -1,9 +1,7 @@
-//! The result of one run of `synod test`: the verdict, what the faults did, and the *figures*,
-//! which are measurements such as the latency.
+//! The result of one run of `synod test`: the verdict, what the faults did, and the figures.
 //!
-//! A *subject*, which is the system under test with its clients, returns an [`Outcome`]. `report`
-//! formats it for the terminal, and `page` as the run's *page*, `run.html`. All times count from
-//! the start of the run, as in the [`EventLog`].
+//! A subject returns an [`Outcome`]. `report` formats it for the terminal, and `page` as the run's
+//! page. All times count from the start of the run, as in the [`EventLog`].
 
 use std::time::Duration;
 

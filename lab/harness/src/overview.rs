@@ -1,10 +1,9 @@
 //! The overview at the top of a run's page: a chart of outages, a chart of latency, and a table of
-//! the faults. The *page* is `run.html`, which `synod test` writes for a run. Below the overview it
-//! has the *diagram*, which draws the messages among the nodes over time.
+//! the faults. Below the overview the page has the *diagram*, which draws the messages among the
+//! nodes over time.
 //!
 //! A run has too many requests to draw each one. So both charts divide its time into equal
-//! *intervals*, and draw a summary of the requests in each interval. An *exchange* is a request
-//! with its result and its times.
+//! *intervals*, and draw a summary of the requests in each interval.
 
 use std::fmt::Write as _;
 use std::ops::Range;

@@ -3,7 +3,7 @@
 //! Its frame is the simulator's space-time diagram (`synod_sim::diagram`), which shows the verdict,
 //! a list of notes that it calls the *story*, and the events in a row for each node. This module
 //! fills that in, and inserts two parts into the HTML: the *overview*, which has charts of outages
-//! and latency, and the *trails*, which link each operation in the verdict to related events.
+//! and latency, and the trails, which `trail` builds.
 
 use std::time::Duration;
 

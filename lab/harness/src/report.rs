@@ -1,6 +1,5 @@
 //! Formats the outcome of a run: as text for the terminal, and as JSON for `results.json` and
-//! `--json`. It also builds the *replay command*, a shell command that repeats the run. A *figure*
-//! is a measurement of the run, such as the latency, and a *trial* holds the run's parameters.
+//! `--json`. It also builds the *replay command*, a shell command that repeats the run.
 
 use std::fmt::Write as _;
 

@@ -1,10 +1,8 @@
-//! The *schedule* of a run: the list of its faults, fixed before the run starts.
+//! The schedule of a run, which is fixed before the run starts.
 //!
 //! A schedule is drawn from a seed, or given as text in `--schedule`, such as
 //! `partition:halves@2+5:n1,kill@8+1:ack`. Every schedule can be printed in that form, so a failing
-//! run can be replayed, also with fewer faults. `fault` defines a single fault and its text. A
-//! fault's *aim* is the rule that chooses its target, and a partition's *shape* says which links it
-//! cuts.
+//! run can be replayed, also with fewer faults. `fault` defines a single fault and its text.
 //!
 //! The order of the random draws here is fixed, because users record seeds. A subject may vary the
 //! drawn faults, so only the text of a schedule is sure to replay in a later release.
@@ -68,7 +66,8 @@ impl Schedule {
         time_limit: Duration,
     ) -> Schedule {
         let mut rng = Rng::new(seed);
-        // A *turn* is the time for one fault and one pause, and a *round* has a turn for each kind.
+        // A *turn* is the time for one fault and one pause, and a *round of faults* has a turn for
+        // each kind.
         let usual_turn = interval * 2;
         // Every kind must occur, so the first round must fit into the time limit. It gets one spare
         // turn, because its last fault may last into the next turn.

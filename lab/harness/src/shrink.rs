@@ -1,6 +1,5 @@
 //! Reduces a failing schedule to the fewest faults, by delta debugging (Zeller and Hildebrandt,
-//! "Simplifying and Isolating Failure-Inducing Input", 2002, section 3). A *schedule* is the list
-//! of a run's faults, and a *trial* is a schedule with the other parameters of the run.
+//! "Simplifying and Isolating Failure-Inducing Input", 2002, section 3).
 //!
 //! The faults are split into parts. The *candidates* are each part alone, and the schedule without
 //! each part. If a candidate still fails, it replaces the schedule, and the search starts again.
@@ -58,8 +57,7 @@ pub(crate) fn shrink(
         candidates = smaller_schedules(&best.schedule, parts);
     }
 
-    // The *load* is the time in which clients send requests, up to the time limit. Its part after
-    // the last fault is often not needed either.
+    // The part of the load after the last fault is often not needed either.
     let time_limit = shortened_time_limit(&best);
     if time_limit < best.time_limit
         && let Some(failing) = runner.run(&best, vec![best.schedule.clone()], time_limit)?

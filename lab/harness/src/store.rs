@@ -1,8 +1,8 @@
 //! The directory of results (`--store`).
 //!
-//! Each run gets a directory `STORE/SUBJECT/NUMBER/`, such as `store/lin-kv/0007/`. The *subject*
-//! is the name of what is tested: a workload or a program. The link `STORE/latest` points to the
-//! run that was reported last. Several threads and processes may use one store at the same time.
+//! Each run gets a directory `STORE/SUBJECT/NUMBER/`, such as `store/lin-kv/0007/`. `SUBJECT` is
+//! the name of a workload or a program. The symbolic link `STORE/latest` points to the run that was
+//! reported last. Several threads and processes may use one store at the same time.
 
 use std::fs;
 use std::io::ErrorKind;

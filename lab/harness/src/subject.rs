@@ -1,12 +1,9 @@
 //! The interface between `synod test` and what it tests.
 //!
-//! A *subject* is a system under test together with its clients. It knows how to execute one run,
-//! whose parameters are a *trial*. `campaign` decides which trials to run, and reports the results.
+//! A subject knows how to execute one trial. `campaign` decides which trials to run, and reports
+//! the results.
 //!
-//! A *schedule* lists the faults of a run. Each fault has a kind, such as a partition, and an
-//! *aim*, which is the rule that chooses its target. *Shrinking* repeats a failing run with fewer
-//! faults. *Nemesis* is Jepsen's word for the source of faults: `--nemesis` names the kinds from
-//! which a schedule is drawn.
+//! `--nemesis` names the kinds of faults from which a schedule is drawn.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -4,10 +4,6 @@
 //! end. A lost connection is replaced by one to the next endpoint, so that a run continues through
 //! a failover and shows it.
 //!
-//! In a *closed loop* each response starts the next request. In an *open loop* requests are due at
-//! a fixed rate, and latency counts from the time when a request was due. Otherwise a stalled
-//! server would delay the very requests that should measure the stall.
-//!
 //! Each connection is driven by a `Lane`, and all lanes share one thread. A request is identified
 //! by a *token*: its start in nanoseconds since the start of the run. Odd tokens belong to writes.
 

@@ -1,4 +1,4 @@
-//! Caches the *transitions* of a model: the state to which an operation leads from a given state.
+//! Caches the transitions of a model.
 //!
 //! The [`search`](super::search) tries the same operation in the same state very often. Asking the
 //! model takes a dynamic call, builds a state, and hashes it to find its number. The cache reduces

@@ -14,8 +14,9 @@
 //! overwrote it (`Why::WriteOrder`). In an *anti-dependency* (`Why::Overwrites`), the first read a
 //! key and missed the second's write of it. Each edge of a cycle is a [`step`]. The *version order*
 //! is the order of the writes of a key, its *versions*. A *helper* is a node that only stands for a
-//! bundle of edges. A read is *ambiguous* if it may have seen several writes. A *bank* is a history
-//! of transfers between accounts, and of reads of all balances.
+//! bundle of edges. A node's *place* is its index in a topological order. A read is *ambiguous* if
+//! it may have seen several writes. A *bank* is a history of transfers between accounts, and of
+//! reads of all balances.
 //!
 //! [`Judge`] takes these steps:
 //! 1. `extract` (with `written`) derives the `facts`: which write each read saw.

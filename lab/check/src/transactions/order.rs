@@ -2,9 +2,9 @@
 //! search for an order of transactions adds and removes edges here, and learns at once whether an
 //! edge closes a cycle.
 //!
-//! A node's *place* is its index in the order. A new edge that points forwards changes nothing. For
-//! an edge that points backwards, only nodes between its two ends can be out of order. Those that
-//! lead to its source are moved before those that its target leads to, and all others stay.
+//! A new edge that points forwards changes nothing. For an edge that points backwards, only nodes
+//! between its two ends can be out of order. Those that lead to its source are moved before those
+//! that its target leads to, and all others stay.
 //!
 //! For example, the order is `a b c d`, with the edge a→b. The new edge d→a moves d before a and b.
 //! These three reuse their own places, so the result is `d a c b`. An edge b→d would now close a

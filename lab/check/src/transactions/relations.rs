@@ -7,7 +7,7 @@
 //!
 //! 1. A write is newer than the writes that its transaction saw.
 //! 2. If the caller wishes, versions are in the order in which they were written.
-//! 3. One pair of writes at a time is *inferred* from the rules of a level, the weakest first.
+//! 3. One pair of writes at a time is inferred from the rules of a level, the weakest first.
 //!
 //! For example, T1 and T2 both read x=0 from T0 and write x. By stage 1 both writes are newer than
 //! T0's, so each missed the other's: two anti-dependencies, which form a lost update.

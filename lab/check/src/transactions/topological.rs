@@ -7,7 +7,7 @@
 //!
 //! Nodes are numbered from 0. A graph is given as two `Rows` tables, which have a row for each node
 //! with its successors or its predecessors. An edge may occur several times, and then counts as
-//! often in both tables. A node's *place* is its index in the order.
+//! often in both tables.
 
 use super::rows::Rows;
 

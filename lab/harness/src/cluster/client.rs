@@ -1,7 +1,7 @@
 //! A blocking gRPC client for the etcd API, with a timeout for each call. `synod test --cluster`
 //! uses it to call the *members*, the servers of the cluster under test.
 //!
-//! It never retries. The test records each call once in a *history*, from which it judges the
+//! It never retries. The test records each call once in the history, from which it judges the
 //! cluster. A write without a response may have been executed, and a second attempt could execute
 //! it twice while the history shows it once. Instead a [`Failure`] tells the caller whether the
 //! request may have reached the member.

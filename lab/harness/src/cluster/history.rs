@@ -1,7 +1,5 @@
-//! Records what the clients of `synod test --cluster` saw. The *history*, `history.jsonl`, is for
-//! the *checker*, which decides after the run whether a correct store could have given these
-//! replies. The *events* are for the run's *page*, a diagram with a row for each member, and the
-//! totals are for the report in the terminal.
+//! Records what the clients of `synod test --cluster` saw: the history, `history.jsonl`, for the
+//! checker, the events for the run's page, and the totals for the report in the terminal.
 //!
 //! Each operation is one line of the file, written by the client's thread after the operation has
 //! ended. The lines need not be in order, because each has its start and its end.

@@ -2,13 +2,11 @@
 //! to expire.
 //!
 //! A lease and its key must last for the lease's *time to live* (TTL) after the last renewal was
-//! sent, even across a change of the leader. Clients record their operations in the *history*. A
-//! *watcher*, which is a client that receives all changes of the store, records when the key is
-//! deleted. After the run, the *checker* compares that time with the renewals.
+//! sent, even across a change of the leader. A watcher records when the key is deleted. After the
+//! run, the checker compares that time with the renewals.
 //!
-//! A `Session` is one client. Its `execute` sends a request and records it. Its `send` and `call`
-//! only send, so that this module can decide from the result what to record. A *round* of a lease
-//! client is the whole life of one lease. The lock workload uses [`Lease`] too.
+//! This module uses a session's `send` and `call` where the result decides what to record. The lock
+//! workload uses [`Lease`] too.
 
 use std::time::Duration;
 
@@ -126,9 +124,9 @@ fn use_lease(session: &mut Session<'_>, lease: Lease) {
 
 /// Renews the lease, and reads its key to get a revision for the renewal.
 ///
-/// A *revision* numbers the changes of the whole store, and the checker needs an up-to-date one in
-/// each reply. A renewal reports the revision of the member that answers, which may be stale, but a
-/// read is linearizable. So the recorded renewal spans both calls, and has the read's revision.
+/// The checker needs an up-to-date revision in each reply. A renewal reports the revision of the
+/// member that answers, which may be stale, but a read is linearizable. So the recorded renewal
+/// spans both calls, and has the read's revision.
 fn renew(session: &mut Session<'_>, id: i64, key: &str) {
     let renewal: Call<pb::LeaseKeepAliveResponse> =
         session.call(Method::LeaseKeepAlive, &pb::LeaseKeepAliveRequest { id }, session.timeout());

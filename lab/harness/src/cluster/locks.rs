@@ -6,13 +6,10 @@
 //! expire without its holder noticing. So the holder's write reads all these keys in the same
 //! transaction: if an older key is still there, the lock was granted too early.
 //!
-//! Clients record their operations in a *history*, which a *checker* compares with a model of the
-//! store after the run. That model has no locks. So Lock is recorded as the put of the contender's
-//! key, and Unlock as its deletion. Each is recorded with its *revision*, the number of that change
-//! among all changes of the store.
+//! The checker's model of the store has no locks. So Lock is recorded as the put of the contender's
+//! key, and Unlock as its deletion. Each is recorded with its revision.
 //!
-//! A `Session` is one client. Its `execute` sends a request and records it, and its `send` and
-//! `call` only send. A *round* of a client is one attempt to take the lock, with a new lease.
+//! Each round is one attempt to take the lock, with a new lease.
 
 use std::time::Duration;
 

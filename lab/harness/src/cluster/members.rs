@@ -6,8 +6,7 @@
 //! number, and with it the row in the run's diagram, but gets a new name: n1, then n1-1, then n1-2.
 //! During such a change a member may exit without a bug, so each member has a [`Stage`].
 //!
-//! The first members are *voters*. Any others are *read replicas*: learners, or members without a
-//! vote, that serve clients.
+//! The first members are voters, and any others are read replicas.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};

@@ -1,14 +1,14 @@
 //! Replaces a member, as an operator would: removes it, adds a new one, and starts that. If the new
-//! member was added as a *learner*, which has no vote, it is then promoted to a voter. A *read
-//! replica* is a learner that serves clients. It joins in the same way, but is not promoted.
+//! member was added as a learner, it is then promoted to a voter. A read replica joins in the same
+//! way, but is not promoted.
 //!
 //! Other faults continue meanwhile, so any call can fail or time out, and may still take effect.
 //! So no step trusts a response. It reads the member list, and repeats its request until the list
 //! shows the result.
 //!
-//! The test *supervises* the members on another thread, and takes an exit for a crash. But a
-//! removed member exits, and so does a new one that cannot reach its peers. So each step sets the
-//! member's `Stage`, which tells the supervision what to expect and when to start the new member.
+//! The test supervises the members on another thread, and takes an exit for a crash. But a removed
+//! member exits, and so does a new one that cannot reach its peers. So each step sets the member's
+//! `Stage`, which tells the supervision what to expect and when to start the new member.
 
 use std::time::Duration;
 

@@ -5,10 +5,14 @@
 //! which must be linearizable, and after the faults the cluster must recover. Start reading at
 //! `run`; docs/test-cluster.md describes the test for users.
 //!
-//! This file has the flags, and makes the cluster a `Subject`: a system that `synod test` can run
-//! with one seed after another. The subject says which faults it supports, and draws each run's
-//! *schedule*, the list of its faults. Its members are *voters*, and optionally *read replicas*,
-//! which serve clients but have no vote.
+//! This file has the flags, and makes the cluster a `Subject`. The subject says which faults it
+//! supports, and draws each run's schedule. Its members are *voters*, and optionally *read
+//! replicas*, which serve clients. A read replica is a *learner*: a member without a vote.
+//!
+//! A client, or *session*, works in *rounds*: one operation on a register, or the whole life of a
+//! lease or a lock. A *watcher* is a client that follows all changes through watch streams, which
+//! have a *watch event* for each changed key. A *revision* numbers the changes of the whole store,
+//! from 1.
 //!
 //! | module | contents |
 //! |---|---|

@@ -1,14 +1,12 @@
-//! The *nemesis* injects the faults of a schedule into a cluster: partitions, kills, pauses and
+//! The nemesis injects the faults of a schedule into a cluster: partitions, kills, pauses and
 //! replacements of members.
 //!
 //! Each fault runs on a thread of its own, which chooses a target, applies the fault, sleeps, and
 //! undoes it. Faults can therefore overlap, and each must undo only what it has done itself. A
-//! fault reports its *effect* in words, such as "killed 1 member", or `None` if it changed nothing.
+//! fault reports its effect in words, such as "killed 1 member", or `None` if it changed nothing.
 //!
-//! A fault's *aim* is the rule that chooses its target. The *rig* runs the members' processes, and
-//! relays the traffic between them. The *load* is the state that clients and faults share. It has
-//! the run's clock, and its `sleep` returns early at the time limit or when the run is stopped. So
-//! no kill, pause or partition outlasts the time limit.
+//! `Load` has the run's clock, and its `sleep` returns early at the time limit or when the run is
+//! stopped. So no kill, pause or partition outlasts the time limit.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -211,8 +209,8 @@ impl<'a> Nemesis<'a> {
         }
         self.set_cuts(position, Vec::new());
 
-        // A connection *stalls* when the rig holds back its data because of a cut. If none has
-        // stalled, the partition had no effect. The count includes overlapping partitions.
+        // The rig counts a connection as stalled when it holds back its data because of a cut. If
+        // none has stalled, the partition had no effect. The count includes overlapping partitions.
         let stalled = cluster.rig.stalls() - stalls_before;
         if stalled == 0 {
             return None;

@@ -54,8 +54,8 @@ pub(super) fn identify(path: &Path, flags: &[String]) -> Result<Program> {
     Ok(program.with_flags(flags))
 }
 
-/// Whether the protocol that these flags choose has *learners*, which are members without a vote.
-/// Read replicas are learners, so they need such a protocol. The default protocol has learners.
+/// Whether the protocol that these flags choose has learners. Read replicas are learners, so they
+/// need such a protocol. The default protocol has learners.
 pub(super) fn has_learners(flags: &[String]) -> bool {
     let protocol = chosen_protocol(flags);
     matches!(protocol.as_deref(), None | Some("raft" | "multipaxos" | "primarybackup"))

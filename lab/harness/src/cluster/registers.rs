@@ -1,12 +1,10 @@
-//! The register workload: reads, writes and transactions on a few keys that all clients share, lists
-//! of them at old revisions, and compactions.
-//! `Session::execute` sends each request to a member of the cluster, and records it in the run's
-//! *history*. After the run, the *checker* requires that history to be linearizable.
+//! The register workload: reads, writes and transactions on a few keys that all clients share,
+//! lists of them at old revisions, and compactions. The checker requires their history to be
+//! linearizable.
 //!
-//! A *revision* numbers the changes of the whole store. A key's *mod revision* is the revision of
-//! its last write, or 0 if the key does not exist. Each client remembers the last one that it saw,
-//! and makes some of its writes conditional on it, as a compare-and-set. A *round* of a client is
-//! one operation.
+//! A key's *mod revision* is the revision of its last write, or 0 if the key does not exist. Each
+//! client remembers the last one that it saw, and makes some of its writes conditional on it, as a
+//! compare-and-set.
 
 use std::sync::atomic::Ordering::Relaxed;
 

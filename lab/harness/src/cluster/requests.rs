@@ -1,13 +1,12 @@
 //! Builds the etcd requests that the workloads send, and describes requests and responses as JSON
-//! for the *history*, the record of all operations of a run (docs/reference/history-format.md).
-//! After the run, the *checker* compares the history with a model of a correct store.
+//! for the history (docs/reference/history-format.md).
 //!
 //! The descriptions cover only what the functions here can build. A field of a request that no
 //! workload sets, such as the order of a read, would not reach the history.
 //!
-//! A *revision* numbers the changes of the whole store. Each response reports the store's revision,
-//! and each key-value *pair* has the revisions of its creation and of its last write. The history
-//! keeps all of them, because the checker's model of the store predicts them too.
+//! Each response reports the store's revision, and each key-value *pair* has the revisions of its
+//! creation and of its last write. The history keeps all of them, because the checker's model of
+//! the store predicts them too.
 
 use bytes::Bytes;
 use prost::Message;

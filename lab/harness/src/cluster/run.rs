@@ -5,15 +5,10 @@
 //! 3. All faults end, and the cluster must *recover*: every member serves, every client succeeds
 //!    again, all leases expire, and every watcher catches up. A step of the recovery that does not
 //!    succeed in time is a *stall*.
-//! 4. The members are killed, and the *checker* judges whether the clients' results are correct.
+//! 4. The members are killed, and the checker judges whether the clients' results are correct.
 //!
 //! Whenever the main thread waits, it *supervises* the members: it notices crashes, starts members
-//! that are joining, and copies their logs to the run's page, `run.html`.
-//!
-//! A client, or *session*, works in *rounds*: one operation on a register, or the whole life of a
-//! lease or a lock. A *watcher* is a client that follows all changes through watch streams. The
-//! *nemesis* injects the faults, and the *history* records the clients' operations. The *load* is
-//! the state that all these threads share. A *revision* numbers the changes of the whole store.
+//! that are joining, and copies their logs to the run's page.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
@@ -67,8 +62,8 @@ fn recovery_limit(cluster: &Cluster) -> Duration {
     RECOVERY_MAX * cluster.timeout_factor
 }
 
-/// Executes a *trial*, which is the seed, the faults and the time limit of one run. A failure of
-/// the cluster is a verdict in the outcome. An error means that the test itself could not run.
+/// Executes a trial. A failure of the cluster is a verdict in the outcome. An error means that the
+/// test itself could not run.
 pub(super) fn run(test: &ClusterTest, trial: &Trial) -> Result<Outcome> {
     let cluster = Cluster::start(test, &trial.directory)?;
     let mut client = Client::new()?;
@@ -286,7 +281,7 @@ impl Drop for StopGuard<'_> {
     }
 }
 
-/// Creates the sessions of a run. Each gets the next *process* number, which identifies it in the
+/// Creates the sessions of a run. Each gets the next process number, which identifies it in the
 /// history. Each also gets its own random generator, so that the timing of the threads does not
 /// decide which client gets which random numbers.
 struct SessionFactory<'a> {

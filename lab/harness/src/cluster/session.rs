@@ -1,10 +1,8 @@
 //! The clients of a run of `synod test --cluster`: what they share ([`Load`]), and how one of them
-//! sends and records its requests ([`Session`]). The record is the *history*, which also has the
-//! run's clock. After the run, the *checker* decides whether a correct store could have produced
-//! that history.
+//! sends and records its requests ([`Session`]). The history also has the run's clock. A session's
+//! `execute` sends a request and records it, and its `send` and `call` only send.
 //!
-//! Each client is a thread that works in *rounds*. Its workload decides what a round is: one
-//! operation on a register, or the whole life of a lease or a lock. A run has three phases:
+//! Each client is a thread. A run has three phases:
 //!
 //! 1. Until the time limit, faults are injected, and rounds start at random intervals.
 //! 2. Then the faults are over, and each client continues until one more round succeeds. That

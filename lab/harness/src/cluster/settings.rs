@@ -2,9 +2,8 @@
 //! and the numbers of members and clients. Flags that cannot work are refused here, before any
 //! member starts.
 //!
-//! A member is a *voter*, or a *read replica*, which serves clients but has no vote. A *register
-//! client* reads and writes a few shared keys. `--rate` and `--concurrency` apply only to these
-//! clients: the test itself chooses how many clients use watches, leases and locks.
+//! A *register client* reads and writes a few shared keys. `--rate` and `--concurrency` apply only
+//! to these clients: the test itself chooses how many clients use watches, leases and locks.
 
 use std::path::Path;
 use std::time::Duration;
@@ -129,8 +128,8 @@ impl ClusterTest {
             members <= CLUSTER_MEMBERS_MAX,
             "--read-replicas {read_replicas}: the limit with --cluster is {CLUSTER_MEMBERS_MAX} members, including the voters"
         );
-        // A read replica joins as a *learner*, a member without a vote. So the protocol must have
-        // learners, and the program must let them serve clients.
+        // A read replica joins as a learner. So the protocol must have learners, and the program
+        // must let them serve clients.
         if read_replicas > 0 {
             ensure!(
                 program.is_synod(),

@@ -1,9 +1,5 @@
-//! The result of a run of `synod test --cluster`: the checker's verdict on its *history*, the
-//! record of the clients' operations, and the *figures*, which are the measurements in its report.
-//!
-//! Besides operations, the history has *watch streams*, on which the members report every change
-//! of a key as an *event*. Each *workload* is a kind of client: registers, watches, leases or
-//! locks.
+//! The result of a run of `synod test --cluster`: the checker's verdict on its history, and the
+//! figures.
 //!
 //! Crashes, a failure to recover, and violations that a client finds by itself are not in the
 //! history. The module `run` decides whether one of those takes precedence over this verdict.

@@ -1,11 +1,10 @@
-//! The watch workload: a *watcher* follows the changes of all keys from the first revision. A
-//! *revision* numbers the changes of the whole store, from 1.
+//! The watch workload: a watcher follows the changes of all keys from the first revision.
 //!
-//! The watcher reads a stream of *events*, one for each changed key, from one member for a few
-//! seconds. Then it resumes at a random member after the last event that it got. Each stream
-//! becomes a line of the run's *history*. After the run, the *checker* verifies that its events are
-//! ordered, unique and complete. The events also tell the checker which of the timed-out writes
-//! took effect, and when leases ended.
+//! The watcher reads a stream of watch events from one member for a few seconds. Then it resumes at
+//! a random member after the last event that it got. Each stream becomes a line of the run's
+//! history. After the run, the checker verifies that its events are ordered, unique and complete.
+//! The events also tell the checker which of the timed-out writes took effect, and when leases
+//! ended.
 //!
 //! The watcher also asks for *progress responses*. Such a response has no events, and promises that
 //! all events up to its revision have been sent.

@@ -1,5 +1,4 @@
-//! The senders and receivers of messages in a test: nodes, clients and services. A *service* is a
-//! helper that the test itself provides to the nodes, such as a key-value store.
+//! The senders and receivers of messages in a test: nodes, clients and services.
 //!
 //! Messages are routed by name alone, so no node may take the name of a client or a service.
 

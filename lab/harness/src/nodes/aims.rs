@@ -2,10 +2,9 @@
 //! acknowledgement, when a new leader appears, or in the middle of a write. A fault at a random
 //! time would rarely hit these short windows.
 //!
-//! A fault's *aim* names its moment. Until then the fault is *armed*. The code that sees such a
-//! moment calls [`ProgramRun::trigger_fault`] before it routes the node's next message, so that the
-//! fault can still stop that message. [`super::faults`] arms the faults, and starts those whose
-//! moment does not come. The run's `nemesis` holds the armed and the started faults.
+//! The code that sees the moment of an armed fault calls [`ProgramRun::trigger_fault`] before it
+//! routes the node's next message, so that the fault can still stop that message. [`super::faults`]
+//! arms the faults, and starts those whose moment does not come.
 //!
 //! A `leader` fault follows the leadership. It isolates n1, say, and arms a copy of itself. The
 //! started fault is that copy's *predecessor*. When n2 has taken over and the copy's moment comes,

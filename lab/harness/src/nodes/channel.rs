@@ -15,8 +15,8 @@ pub(super) enum Channel {
     Stderr,
     /// The one pipe for a server's standard output and standard error.
     ServerLog,
-    /// The virtual network interface of a *host*, the network namespace of a server or of the
-    /// clients. The test reads the host's Ethernet frames from it, and acts as the switch.
+    /// The virtual network interface of a host. The test reads the host's Ethernet frames from it,
+    /// and acts as the switch.
     Cable,
 }
 

@@ -9,12 +9,12 @@
 //!
 //! - The *first process* is the node's entry in `nodes`. Its answer to `init` makes the node ready,
 //!   and it reads the data back after all faults.
-//! - The *extra clients* start once the node has been ready. They add concurrency, and keep serving
+//! - The extra clients start once the node has been ready. They add concurrency, and keep serving
 //!   while the first process is replaced.
 //!
-//! An *endpoint* is the number of a process of either kind. The first processes have the lowest
-//! numbers, and the extra clients go to the nodes in turn. So an endpoint modulo the number of
-//! nodes is its node: with three nodes, the second node has the endpoints 1, 4, 7 and so on.
+//! Processes of both kinds are endpoints. The first processes have the lowest numbers, and the
+//! extra clients go to the nodes in turn. So an endpoint modulo the number of nodes is its node:
+//! with three nodes, the second node has the endpoints 1, 4, 7 and so on.
 //!
 //! A parameter `client` is not a process. It is one of the test's own senders of requests, given as
 //! a position in `clients.all`. Several of them may share an endpoint.

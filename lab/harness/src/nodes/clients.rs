@@ -8,16 +8,10 @@
 //! The positions form three groups, in this order:
 //!
 //! 1. One client for each node, at the node's position. It prepares the node with `init` and the
-//!    workload's setup. It also sends the *final reads*, which ask for the data after all faults.
-//! 2. The clients of the *load*, which send the workload's requests. `--concurrency` is their
-//!    number.
-//! 3. One [reader](super::readers) for each node, if the run has readers. A *reader* only reads,
-//!    and only during faults. It can see a stale read while the other clients hang in writes.
-//!
-//! A client's *endpoint* is the number of the process that gets its requests. With `--bin` that is
-//! the node itself. With `--server` it is one of the node's
-//! [client processes](super::client_processes), which translate requests for the server. The
-//! endpoints go to the nodes in turn: with three nodes, node 1 has the endpoints 1, 4, 7 and so on.
+//!    workload's setup. It also sends the final reads.
+//! 2. The clients of the load, which send the workload's requests. `--concurrency` is their number.
+//! 3. One [reader](super::readers) for each node, if the run has readers. A reader can see a stale
+//!    read while the other clients hang in writes.
 
 use std::collections::HashMap;
 use std::ops::Range;

@@ -1,6 +1,6 @@
-//! The faults that the user defines in the *server file*, the YAML file of `--server`. Each has a
-//! shell command `run` that starts the fault on a node, and an optional command `undo` that ends
-//! it. An [`Execution`] tracks both for one node, and its `progress` takes these steps:
+//! The faults that the user defines in the server file. Each has a shell command `run` that starts
+//! the fault on a node, and an optional command `undo` that ends it. An [`Execution`] tracks both
+//! for one node, and its `progress` takes these steps:
 //!
 //! ```text
 //! Running (run) -> AwaitsUndo -> Running (undo) -> Ending -> removed
@@ -9,10 +9,9 @@
 //! Clients keep sending requests while a command runs. A fault stays active until its executions on
 //! all nodes have been removed, which may be after the time that the schedule gives.
 //!
-//! A failed `run` is recorded as a *miss*, a fault without effect, so that a broken script cannot
-//! make a test pass. A failed `undo` is repeated, because the cluster may need time before it
-//! accepts the command. If `undo` never succeeds, the cluster is still under the fault, and the
-//! verdict is unknown.
+//! A failed `run` is recorded as a miss, so that a broken script cannot make a test pass. A failed
+//! `undo` is repeated, because the cluster may need time before it accepts the command. If `undo`
+//! never succeeds, the cluster is still under the fault, and the verdict is unknown.
 //!
 //! Commands have no timeout flag of their own, and use `--init-timeout`. Their deadlines are on the
 //! *timeout clock*, which leaves out waits for a CPU. The other times are measured from the start

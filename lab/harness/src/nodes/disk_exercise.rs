@@ -1,12 +1,9 @@
-//! Tells what the disk faults of a run have *exercised*, that is, really put to the test.
-//! [`super::disks`] injects these faults.
+//! Tells what the disk faults of a run have exercised. [`super::disks`] injects these faults.
 //!
 //! A fault that reaches no data proves nothing. A server that keeps its data outside its node's
-//! directory, for example, survives every power loss. Such a run gets an *objection*: a reason for
-//! the verdict "unknown" in place of "valid".
+//! directory, for example, survives every power loss. Such a run gets an objection.
 //!
 //! Each node's directory is on a simulated disk, whose `Activity` counts the node's system calls.
-//! The *load* is the phase of the run in which clients send requests.
 
 use std::collections::BTreeSet;
 use std::fmt;

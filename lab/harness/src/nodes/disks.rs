@@ -1,8 +1,8 @@
 //! The faults of the nodes' disks: power loss, slow syncs, I/O errors, a full disk, and lost or
 //! damaged files. [`synod_rig::disk`] simulates a disk; this file decides when and how it fails.
 //!
-//! A power loss shows a bug only if it finds unsynced data, so it can be *armed*: it then waits for
-//! a sync in progress (the aim `mid-write`), or for an acknowledgement (the aim `ack`).
+//! A power loss shows a bug only if it finds unsynced data, so it can be armed: it then waits for a
+//! sync in progress (the aim `mid-write`), or for an acknowledgement (the aim `ack`).
 //!
 //! The aim `ack` looks for a mistake in group commits. A server starts a sync for write A, appends
 //! write B during that sync, and then acknowledges both, although the sync covers only A. Three
@@ -12,9 +12,6 @@
 //! 2. At the acknowledgement of A, the node's `power_due` is set to a moment later. Until then its
 //!    syncs are held back, so that B stays unsynced while it is acknowledged.
 //! 3. At `power_due` the power fails, and B is lost.
-//!
-//! The run's `nemesis` holds the armed and the started faults, and a `fault_index` is a position
-//! among the started ones. The *load* is the phase of a run in which clients send requests.
 //!
 //! The durations in this file are rules of thumb. Longer delays widen the window that a fault aims
 //! at, but let fewer requests through.

@@ -1,10 +1,10 @@
-//! Finds the environment variables that may affect a run. The report prints a *replay command* that
+//! Finds the environment variables that may affect a run. The report prints a replay command that
 //! repeats the run, and that command must set these variables to work in another shell.
 //!
 //! Nothing tells which variables a process reads, so this is a guess. A variable counts if it is
 //! set, and if its name is a word in a script that the test seems to run, or in a command of the
-//! *server file*, the YAML file of `--server`. With `start: $HERE/start.sh`, a `$CACHE_SIZE` in
-//! that script is found. A variable that only a compiled program reads is not.
+//! server file. With `start: $HERE/start.sh`, a `$CACHE_SIZE` in that script is found. A variable
+//! that only a compiled program reads is not.
 
 use std::collections::BTreeSet;
 use std::io::Read;

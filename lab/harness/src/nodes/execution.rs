@@ -1,9 +1,9 @@
 //! The state of a user-defined fault on one node. [`super::commands`] advances it.
 //!
-//! The user defines such a fault in the *server file*, the YAML file of `--server`, by two shell
-//! commands: `run` starts it, and the optional `undo` ends it. The usual order of states is
-//! `Running` (`run`), `AwaitsUndo`, `Running` (`undo`), `Ending`. A failed `undo` returns to
-//! `AwaitsUndo` and is repeated, because the cluster may need time before it accepts the command.
+//! The user defines such a fault in the server file by two shell commands: `run` starts it, and the
+//! optional `undo` ends it. The usual order of states is `Running` (`run`), `AwaitsUndo`, `Running`
+//! (`undo`), `Ending`. A failed `undo` returns to `AwaitsUndo` and is repeated, because the cluster
+//! may need time before it accepts the command.
 //!
 //! Deadlines are on the timeout clock, which leaves out waits for a CPU. The other times are
 //! measured from the start of the run.

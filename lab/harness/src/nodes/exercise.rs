@@ -1,10 +1,9 @@
-//! Measures what a run with `--server` has *exercised*, that is, really put to the test. If no two
-//! operations on the same key *overlap* in time, even a server without any locking passes, so the
-//! run shows nothing about concurrency.
+//! Measures what a run with `--server` has exercised. If no two operations on the same key
+//! *overlap* in time, even a server without any locking passes, so the run shows nothing about
+//! concurrency.
 //!
-//! Such a run gets an *objection*: a reason for the verdict "unknown" in place of "valid".
-//! [`super::overlaps`] counts the concurrent operations, and [`super::disk_exercise`] does the same
-//! job for disk faults.
+//! Such a run gets an objection. [`super::overlaps`] counts the concurrent operations, and
+//! [`super::disk_exercise`] does the same job for disk faults.
 
 use serde_json::json;
 

@@ -1,12 +1,6 @@
 //! The state of a node's additional client processes.
 //!
-//! With `--server`, requests reach a server through *client processes*, which run a program of the
-//! user. A process may handle only one request at a time, so a node has several, and its requests
-//! can overlap. An *extra client* is any of them but the first. [`super::client_processes`] starts
-//! and supervises them.
-//!
-//! A process's number is its *endpoint*, and the endpoints go to the nodes in turn. With three
-//! nodes, 0 to 2 are their first processes, 3 to 5 their second ones, and so on.
+//! [`super::client_processes`] starts and supervises the extra clients.
 
 use std::path::Path;
 use std::time::Duration;

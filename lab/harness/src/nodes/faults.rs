@@ -1,10 +1,8 @@
 //! Executes the fault schedule: chooses each fault's targets, starts it, and undoes it.
 //!
-//! A fault's *aim* says how it chooses its target or its moment. A *planned* fault waits for its
-//! time. If its aim names a moment, such as an acknowledgement, it is then *armed* until
-//! [that moment](super::aims) comes. A *started* fault is *active* until it is undone.
-//! [`Nemesis`](super::nemesis::Nemesis) holds these lists, and a `fault_index` is a position among
-//! the started faults. While a fault is active, its `report.to` is its planned end.
+//! A *planned* fault waits for its time. It may then be armed until [its moment](super::aims)
+//! comes. A *started* fault is *active* until it is undone. While a fault is active, its
+//! `report.to` is its planned end.
 //!
 //! Faults overlap, so the end of one does not restart or resume a node that another still holds.
 //!
@@ -13,8 +11,6 @@
 //! - A `leader` fault isolates each new leader in turn. To wait for the next one, it arms a copy of
 //!   itself. Only such a copy has a `predecessor`.
 //! - A *command* fault runs shell commands that the user defines in the file of `--server`.
-//!
-//! The *load* is the phase in which clients send requests. The *page* is the run's `run.html`.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -315,8 +311,8 @@ impl ProgramRun<'_> {
         kinds.iter().any(|kind| self.nemesis.active_fault(*kind, node).is_some())
     }
 
-    /// Starts a node that is down, unless a fault keeps it so. A server that keeps exiting or never
-    /// becomes ready is *abandoned*, and is not started again either.
+    /// Starts a node that is down, unless a fault keeps it so. An abandoned server is not started
+    /// again either.
     pub(super) fn restart_node(&mut self, node: usize) -> Step {
         let is_held = self.is_held_down(node) || self.is_held_by_command(node);
         // A node that has stopped because of its disk would only stop again.
@@ -353,7 +349,6 @@ impl ProgramRun<'_> {
         // Dropped TCP segments are kept to be sent again when a fault ends. Those of this node are
         // discarded, because a node that is down retransmits nothing.
         self.switch.dropped_segments.retain(|flow, _| flow.link.0 != node);
-        // An endpoint is a process that gets requests. A server has several, its client processes.
         let mut interrupted = 0;
         for endpoint in self.endpoints_of_node(node) {
             interrupted += self.disconnect(endpoint, "no reply before the node was killed")?;

@@ -1,7 +1,7 @@
 //! The parts of a run's report that do not change its verdict: figures and warnings.
 //!
-//! A *figure* is a named measurement, with lines for the terminal and a value for `results.json`.
-//! [`super::verdict`] puts them into the outcome.
+//! Each figure has a name, lines for the terminal and a value for `results.json`.
+//! [`super::verdict`] puts the figures into the outcome.
 
 use std::time::Duration;
 
@@ -95,8 +95,7 @@ impl ProgramRun<'_> {
         for (index, node) in self.nodes.iter().enumerate() {
             self.warnings.extend(message_flood_warning(node, seconds, flood_rate));
             // With `--bin`, a node has one process. With `--server`, it has several client
-            // processes, its *endpoints*. Their messages are all counted in `node`, but each has
-            // its own log.
+            // processes. Their messages are all counted in `node`, but each has its own log.
             let processes = self.endpoints_of_node(index).map(|endpoint| self.endpoint(endpoint));
             let log_warning = log_flood_warning(processes, seconds, flood_rate);
             self.warnings.extend(log_warning);
@@ -109,8 +108,7 @@ impl ProgramRun<'_> {
         self.warnings.extend(self.disk_warnings());
         self.warnings.extend(self.overlap_warning());
         self.warnings.extend(self.durability_warning());
-        // A *miss* is a clock fault, or a fault that runs the user's command, that has had no
-        // effect. Without a warning, the user would think that the fault was tested.
+        // Without a warning of a miss, the user would think that the fault was tested.
         self.warnings.extend(self.nemesis.misses.iter().map(|(_, reason)| reason.clone()));
         // A client program that exits is not the server's fault, so the run restarts it and
         // continues. The user still needs to know, because the exit has interrupted its requests.

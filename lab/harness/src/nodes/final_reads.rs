@@ -1,13 +1,12 @@
-//! One pass of the final reads, which ask the nodes for their data after all faults have ended. An
-//! acknowledged write that these reads lack may have been lost. [`super::phases`] decides when a
-//! pass starts, and repeats it.
+//! One pass of the final reads. An acknowledged write that these reads lack may have been lost.
+//! [`super::phases`] decides when a pass starts, and repeats it.
 //!
 //! The workload supplies each node's reads. The node's own client, `clients.all[node]`, sends them
 //! one after another. All nodes are read at the same time. A read that fails is repeated, so that
 //! one late election does not leave the run without a verdict.
 //!
 //! `FinalReaders` says who must answer: `All` nodes, or `Any` one, for workloads in which followers
-//! may refuse. A node is *abandoned* if the run has given up restarting its server.
+//! may refuse.
 
 use std::time::Duration;
 

@@ -35,7 +35,6 @@ impl ProgramRun<'_> {
             let random_node = rng.below(self.nodes.len() as u64) as usize;
             for node in 0..self.nodes.len() {
                 let name = &self.nodes[node].name;
-                // A fault's *aim* says how it chooses its target.
                 let is_target = match &fault.aim {
                     Aim::All => true,
                     Aim::Node(target) => target == name,

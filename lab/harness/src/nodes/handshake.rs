@@ -1,14 +1,11 @@
 //! Takes a process from its start to being ready for the workload's requests.
 //!
 //! A node first gets `init`, which tells it its name and its peers. Then it gets the workload's
-//! *setup*, if there is one, such as the topology for broadcasts. Both are repeated after each
-//! restart, and neither is part of the history. The node's [`Stage`] goes from `Starting` through
-//! `Initialized` to `Ready`.
+//! setup, if there is one. Both are repeated after each restart, and neither is part of the
+//! history. The node's [`Stage`] goes from `Starting` through `Initialized` to `Ready`.
 //!
-//! An *endpoint* is a process that gets requests: a node's program, or with `--server` one of the
-//! node's [extra client processes](super::client_processes). An extra client needs only `init`. A
-//! *client* is the sender of requests within the test. `clients.all[node]` is the node's own
-//! client, which sends it `init` and the setup.
+//! `clients.all[node]` is the node's own client, which sends it `init` and the setup. An extra
+//! client needs only `init`.
 
 use serde_json::json;
 

@@ -35,7 +35,6 @@ impl NodeProcess {
     fn hint_for_hang(&self, now: Duration) -> String {
         // This is the output after the last newline.
         let partial = self.partial_line();
-        // A *stray* is a message to a client that matches no request.
         let stray = &self.last_stray;
         if self.sent_messages == 0 && partial.is_empty() {
             return "; it has printed nothing (flush standard output after each message)"

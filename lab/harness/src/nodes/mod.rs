@@ -6,7 +6,28 @@
 //! order, so that a fault can start between an acknowledgement and the node's next line.
 //!
 //! The state of a run is one [`run::ProgramRun`], to which most modules add methods. Read
-//! [`phases`] first, and then [`run`].
+//! [`phases`] first, and then [`run`]. Times are measured from the start of the run, unless they
+//! are on the timeout clock.
+//!
+//! A *client* is a sender of requests within the test. An *endpoint* is a process that gets its
+//! requests, or the number of that process: a node's program, or with `--server` one of the node's
+//! [`client_processes`], of which all but the first are *extra clients*. The *handshake* is `init`
+//! and the workload's *setup*, such as the topology for broadcasts. A *reader* is a client that
+//! only reads, and only during faults. A *stray* is a message to a client that matches no pending
+//! request. A *service* is a helper that the test provides to the nodes, such as the key-value
+//! store `lin-kv`.
+//!
+//! A *link* is the pair of a sending node and a different, receiving node. A *host* is a simulated
+//! machine: a set of Linux namespaces with one IP address. Each server has the host with its node's
+//! number, and all client processes share the last one. A server that keeps exiting or never
+//! becomes ready is *abandoned*: the run continues without it.
+//!
+//! A fault is *armed* while it waits for the moment that its aim names, such as an acknowledgement.
+//! The run's `nemesis` holds the planned, armed and started faults, and a `fault_index` is a
+//! position among the started ones. A *miss* is a fault that could not be injected: the user's
+//! command for it has failed, or a clock skew has not reached the server. To *exercise* something
+//! is to really put it to the test. An *objection* is a reason not to pass a run although its
+//! history may be consistent.
 //!
 //! | topic | modules |
 //! |---|---|
@@ -145,8 +166,8 @@ impl Program {
         Duration::from_millis(self.recovery_time.as_millis() as u64).max(Duration::from_secs(1))
     }
 
-    /// The faults that the user defines as commands in the *server file*, the file of `--server`.
-    /// Fails if one has an unknown target.
+    /// The faults that the user defines as commands in the server file. Fails if one has an unknown
+    /// target.
     fn own_fault_kinds(&self) -> anyhow::Result<Vec<FaultKind>> {
         let Some(file) = &self.server else { return Ok(Vec::new()) };
         let mut kinds = Vec::new();

@@ -1,10 +1,8 @@
-//! The *nemesis*, which is Jepsen's word for the part of a test that injects faults. This file
-//! holds the faults of a run, applies them to each message, and counts their effects for the
-//! report. [`super::faults`] starts and ends them.
+//! The nemesis holds the faults of a run, applies them to each message, and counts their effects
+//! for the report. [`super::faults`] starts and ends them.
 //!
 //! A message meets the faults twice. When it is sent, [`Nemesis::disturb`] may lose, duplicate or
-//! delay it. When it is due, [`Nemesis::passes`] drops it if its *link*, the pair of its sender and
-//! receiver, is cut by then.
+//! delay it. When it is due, [`Nemesis::passes`] drops it if its link is cut by then.
 //!
 //! Network faults affect only messages between nodes. Clients and services stay reachable, as in
 //! Maelstrom.
@@ -129,7 +127,7 @@ pub(super) struct Disturbance {
     pub(super) duplicate_delay: Option<Duration>,
 }
 
-/// A fault that waits for the moment that its *aim* names, such as the next acknowledgement.
+/// A fault that waits for the moment that its aim names, such as the next acknowledgement.
 pub(super) struct ArmedFault {
     pub(super) fault: Fault,
     /// When it stops waiting. It then starts without its moment, or is dropped if it has a

@@ -1,11 +1,8 @@
 //! The simulated network among nodes, clients and services: it resolves names, gives each message
 //! its latency, keeps delayed messages until they are due, and counts the traffic.
 //!
-//! A *service* is a helper that the test provides for the nodes, such as the key-value store
-//! `lin-kv`.
-//!
 //! [`super::routing`] moves the messages through the network, and [`super::nemesis`] adds the
-//! faults. All times are measured from the start of the run.
+//! faults.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;

@@ -2,7 +2,7 @@
 //! program, and [`super::server`] holds the node's server.
 //!
 //! The pipes never block, so that a node that hangs cannot stall the test. Input that the process
-//! does not take waits in a *backlog*. All times are measured from the start of the run.
+//! does not take waits in a *backlog*.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -39,8 +39,7 @@ struct Process {
     stderr: Lines,
 }
 
-/// How far a node is from serving clients. A starting node gets two requests first: `init`, which
-/// names the node and its peers, and then the workload's *setup*, if there is one.
+/// How far a node is from serving clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     /// It has not been started, or was killed.
@@ -93,8 +92,8 @@ pub(super) struct NodeProcess {
     pub(super) activity: u64,
     /// The first request that has timed out since its last reply.
     pub(super) unanswered: Option<UnansweredRequest>,
-    /// How many of its messages to clients answered no pending request. Such a message is a
-    /// *stray*, and too many of them end the run as a flood.
+    /// How many of its messages to clients answered no pending request. Too many such strays end
+    /// the run as a flood.
     pub(super) stray_count: u64,
     /// An excerpt of its last message that matched no request, not counting late replies to
     /// requests that have timed out; empty if there is none.

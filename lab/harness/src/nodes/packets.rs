@@ -1,9 +1,7 @@
 //! Routes the packets of servers past the same faults as the messages of other nodes.
 //!
-//! Each server runs on a *host* with the number of its node, and all clients share one more host.
 //! The hosts send Ethernet frames to the [switch](super::switch). A frame passes `route_frame`,
-//! which finds its receivers, `send_packet`, which may delay or lose it, and `deliver_packet`. A
-//! *link* is the pair of a sending and a receiving node.
+//! which finds its receivers, `send_packet`, which may delay or lose it, and `deliver_packet`.
 //!
 //! TCP doubles its wait after each lost segment, so after a long partition a connection would stay
 //! silent for about as long again. That silence could make a correct server look unavailable. So
@@ -11,7 +9,7 @@
 //! acknowledgement ends the sender's wait. This is realistic, because a real network may delay a
 //! packet in the same way.
 //!
-//! A *flow* is one direction of a TCP connection. The *page* is the run's `run.html`.
+//! A *flow* is one direction of a TCP connection.
 
 use std::time::Duration;
 

@@ -14,10 +14,9 @@
 //! A consistent history is not enough to pass: a cluster that stays down has one too. So the steps
 //! return why the run *shows too little*, if it does, and the verdict is then unknown.
 //!
-//! A node is *abandoned* if the run has given up restarting its server. `FinalReaders` says who
-//! must answer the final reads: `All` nodes, `Any` one, or `None` if the workload stores nothing.
-//! The numbers below are rules of thumb, most of which trade the length of a run against how much
-//! it shows.
+//! `FinalReaders` says who must answer the final reads: `All` nodes, `Any` one, or `None` if the
+//! workload stores nothing. The numbers below are rules of thumb, most of which trade the length of
+//! a run against how much it shows.
 
 use std::time::Duration;
 
@@ -40,7 +39,7 @@ const READ_BACK_ROUNDS: u32 = 10;
 /// then ends without them, and says so.
 const FINAL_READS_TIME_MAX: Duration = Duration::from_secs(120);
 
-/// How many rounds of requests restarted nodes get after the load. In a *round*, each idle client
+/// How many *closing rounds* restarted nodes get after the load. In each round, each idle client
 /// sends one request.
 const CLOSING_ROUNDS: usize = 10;
 
@@ -200,8 +199,8 @@ impl ProgramRun<'_> {
             if !may_repeat {
                 return Ok(incomplete_reads);
             }
-            // A *late* write is missing on some node, and a *lost* one on all of them. A stale read
-            // can cause either, so another pass may still find the write.
+            // A stale read can make a write seem late or lost, so another pass may still find the
+            // write.
             let audit = self.audit();
             if audit.lost + audit.late == 0 {
                 return Ok(None);
@@ -442,8 +441,8 @@ impl ProgramRun<'_> {
     }
 
     /// Lets a random idle client send a request, if there is one whose node is ready and
-    /// `eligible`. Returns whether there was one. It skips a client *in reserve*: during a fault, a
-    /// server's last free client is held back, so that it can write after the election.
+    /// `eligible`. Returns whether there was one. It skips a client that is [in
+    /// reserve](super::readers).
     fn send_next(&mut self, eligible: fn(&NodeProcess) -> bool) -> Step<bool> {
         let idle = &self.clients.idle;
         if idle.is_empty() {

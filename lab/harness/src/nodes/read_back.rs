@@ -1,12 +1,8 @@
 //! Turns the comparison of acknowledged writes and final reads into a verdict and a figure.
 //!
 //! No isolation level below strict serializability forbids losing a commit, so the checker alone
-//! would pass a database that forgets its data. The workload's *ledger* therefore records the
-//! writes, and its [`Audit`] compares them with the final reads. An acknowledged write is *lost* if
-//! no node has it, and *late* if some final read lacks it, but it may still arrive there.
-//!
-//! The *final reads* ask the nodes for their data after all faults have ended. An *objection* is a
-//! reason not to pass a run whose history the checker accepts.
+//! would pass a database that forgets its data. The workload's ledger therefore records the writes,
+//! and its [`Audit`] compares them with the final reads.
 
 use serde_json::json;
 

@@ -3,15 +3,15 @@
 //! `init`.
 //!
 //! When a node is cut off, all its clients soon hang in a write. They time out and are restarted,
-//! and then hang in `init`. A stale read would then go unseen. So each node has a *reader*: a
-//! client that never writes, and that was initialized before the fault.
+//! and then hang in `init`. A stale read would then go unseen. So each node has a reader, which
+//! never writes, and which was initialized before the fault.
 //!
 //! A stale read also needs a newer write on another node. So one client of each node is kept *in
 //! reserve*: it sends nothing in the first moments of an outage, and is free to write after the
 //! election.
 //!
 //! A `client` is a position in `clients.all`. That list has one client for each node, then the
-//! clients of the *load*, which send the ordinary requests, and then the readers.
+//! clients of the load, and then the readers.
 
 use std::time::Duration;
 

@@ -6,11 +6,8 @@
 //! later.
 //!
 //! `position` is always a client's position in `clients.all`. The client's number, which messages
-//! carry, changes after each request with an unknown outcome. An *endpoint* is the process that
-//! gets a client's requests: its node, or one of the [client processes](super::client_processes) of
-//! a server. Deadlines are on the [timeout clock](ProgramRun::timeout_clock), which leaves out
-//! waits for a CPU. The *handshake* is `init` and the workload's setup. The *final reads* ask the
-//! nodes for their data after all faults have ended.
+//! carry, changes after each request with an unknown outcome. Deadlines are on the [timeout
+//! clock](ProgramRun::timeout_clock), which leaves out waits for a CPU.
 //!
 //! With `--bin`, each node is a program that takes the requests itself. With `--server`, each node
 //! is a server, and client processes pass the requests on to it; only then has `servers` entries.
@@ -165,11 +162,10 @@ impl ProgramRun<'_> {
         self.count_stray(sender, body)
     }
 
-    /// Handles a *stray*: a message that matches no request. It is kept, because it may explain a
-    /// timeout. A message without an `endpoint` comes from a service, which replies to a client if
-    /// a node has named that client as `src`. No process is blamed for such a message. Unlike a
-    /// late reply, a stray does not clear `unanswered`: a node whose replies never match must be
-    /// reported as hanging.
+    /// Handles a stray. It is kept, because it may explain a timeout. A message without an
+    /// `endpoint` comes from a service, which replies to a client if a node has named that client
+    /// as `src`. No process is blamed for such a message. Unlike a late reply, a stray does not
+    /// clear `unanswered`: a node whose replies never match must be reported as hanging.
     fn on_stray(&mut self, envelope: &Envelope, body: &str) -> Step {
         let Some(sender) = envelope.endpoint else { return Ok(()) };
         self.endpoint_mut(sender).last_stray = excerpt(body);
@@ -301,8 +297,8 @@ impl ProgramRun<'_> {
         }
 
         // `clients.all` has three groups: one *own client* for each node, which sends the handshake
-        // and the final reads; the clients of the load; and the *readers*, which only read during
-        // faults. The load draws its senders from `idle`, so only its own group is put there.
+        // and the final reads; the clients of the load; and the readers. The load draws its senders
+        // from `idle`, so only its own group is put there.
         let is_load_client = (self.nodes.len()..self.clients.readers.start).contains(&position);
         if !is_load_client {
             return Ok(());
@@ -325,7 +321,7 @@ impl ProgramRun<'_> {
     }
 
     /// Notes a completed request in two places. The report uses `exchanges` to count the requests
-    /// during each fault. The *ledger* keeps the writes that the final reads must show.
+    /// during each fault. The ledger keeps the writes that the final reads must show.
     fn record_exchange(
         &mut self,
         position: usize,

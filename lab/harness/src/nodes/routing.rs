@@ -7,13 +7,9 @@
 //! The program under test is not trusted. A line that is no message, or more traffic than fits into
 //! memory, ends the run with a verdict against its sender.
 //!
-//! An *endpoint* is a process that gets requests: a node, or with `--server` one of the extra
-//! client processes of a node. A *service* is a store or timestamp oracle that the test provides to
-//! the nodes, such as `lin-kv`. The *page* is `run.html`, which draws the messages.
-//!
 //! A message's envelope has two senders. `from` is the real one, and `src` is the one that the
-//! message names and that gets the reply. They differ if a node forwards a client's request. A
-//! *link* joins two different nodes, and network faults hit only the messages on links.
+//! message names and that gets the reply. They differ if a node forwards a client's request.
+//! Network faults hit only the messages on links.
 
 use std::io::Write;
 use std::time::Duration;

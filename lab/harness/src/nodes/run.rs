@@ -4,14 +4,9 @@
 //! that to [`super::routing`]. Timeouts, exits and faults are announced by no pipe, so a periodic
 //! `tick` handles them.
 //!
-//! An *endpoint* is a process that gets requests: a node, or with `--server` one of the extra
-//! client processes of a node. All times are measured from the start of the run. The *page* is
-//! `run.html`, which shows the run's events. A *trial* is the input of one run: its seed, its
-//! schedule of faults, its time limit and its directory.
-//!
 //! With `--bin`, each node is a program that exchanges the JSON messages of Maelstrom's protocol
 //! through its standard input and output. With `--server`, each node is a server that uses the
-//! network, and only its client processes speak that protocol. The *server file* has the commands
+//! network, and only its client processes speak that protocol. The server file has the commands
 //! that start both.
 
 use std::io::{ErrorKind, Write};
@@ -342,7 +337,6 @@ impl<'a> ProgramRun<'a> {
         }
         for event in &self.poll_events {
             match Channel::from_token(event.token()) {
-                // A *cable* is the network interface of a server's host, or of the clients' host.
                 (host, Channel::Cable) => self.switch.readable[host] = true,
                 (node, Channel::ServerLog) => self.servers[node].mark_readable(),
                 // `endpoint_mut` would borrow `poll_events` too.
@@ -378,7 +372,6 @@ impl<'a> ProgramRun<'a> {
             if let Some(how) = self.nodes[node].poll_exit() {
                 self.on_node_exit(node, &how)?;
             }
-            // The *setup* is the workload's request after `init`, such as a broadcast topology.
             if self.is_setup_due(node) {
                 self.send_setup(node)?;
             }
@@ -397,7 +390,6 @@ impl<'a> ProgramRun<'a> {
         let clock = now.saturating_sub(self.cpu_wait.total());
         self.expire_requests(clock)?;
         self.advance_faults(now)?;
-        // The *readers* are clients that only read, and only while a fault is active.
         self.advance_readers(now)
     }
 

@@ -1,14 +1,11 @@
 //! The server of one node: its process, its log, and the signs that it is ready.
 //! [`super::supervision`] starts it and restarts it.
 //!
-//! The *server file* is the YAML file of `--server`. The server is the shell that runs that file's
-//! command `start`, with all its descendants. It is *ready* when all signs that the file names are
-//! there: a text in the log (`ready-log`), a listening port (`ready-port`), and the success of a
-//! command (`ready-command`).
+//! The server is the shell that runs the server file's command `start`, with all its descendants.
+//! It is *ready* when all signs that the file names are there: a text in the log (`ready-log`), a
+//! listening port (`ready-port`), and the success of a command (`ready-command`).
 //!
-//! The test sends its requests to a *client*, a program of the user that talks to the server. The
-//! server *serves* once that client has answered the first requests: `init` and the workload's
-//! setup. All times are measured from the start of the run.
+//! The server *serves* once its first client process has answered the handshake.
 
 use std::fs;
 use std::net::Ipv4Addr;

@@ -2,20 +2,16 @@
 //! whether a server is to blame for an exit.
 //!
 //! When a server is ready, its client program is started. For the rest of the test that program
-//! takes the place of the node: it gets `init` and the requests. An *endpoint* is the number of one
-//! such [client process](super::client_processes). A node's first client process has the node's
-//! number as its endpoint, and is kept in `nodes`; any others are *extra clients*. A client's own
-//! failures are never the server's fault.
+//! takes the place of the node: it gets `init` and the requests. A node's first client process has
+//! the node's number as its endpoint, and is kept in `nodes`. A client process's own failures are
+//! never the server's fault.
 //!
 //! The `stage` in `nodes` says how far a node has come. `Down` means that its server does not run,
 //! and `Booting` that the server runs but has no working client. In the later stages the client has
 //! been sent `init`, and in `Ready` it takes requests.
 //!
 //! A server that crashes is restarted, because the history may show more. One that keeps exiting,
-//! or does not become ready, is *abandoned*: the run continues without it.
-//!
-//! The *server file* is the file of `--server`, which says how to start a server and when it is
-//! ready. The *load* is the main phase of a run, in which clients send requests and faults occur.
+//! or does not become ready, is abandoned.
 //!
 //! `how` is always the way in which a process has ended, as in "exited with status 1".
 
@@ -44,8 +40,8 @@ const FINAL_EXITS_MAX: u32 = 3;
 
 impl ProgramRun<'_> {
     /// Prepares a script of the server file to run on `host`, with the environment variables of
-    /// `node`. A *host* is a simulated machine. A server has the host with its node's number, so
-    /// the two arguments differ only for a client, which runs on the clients' host.
+    /// `node`. A server has the host with its node's number, so the two arguments differ only for a
+    /// client, which runs on the clients' host.
     pub(super) fn shell(&self, host: usize, script: &str, node: usize) -> anyhow::Result<Command> {
         let mut command = self.switch.shell(host, script, self.program, node)?;
         command.env("SYNOD_DATA_DIR", &self.nodes[node].directory);

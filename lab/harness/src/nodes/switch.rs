@@ -1,9 +1,8 @@
 //! The network of a run with servers: its hosts, and the frames that are on their way among them.
 //! [`super::packets`] decides what happens to each frame.
 //!
-//! A *host* is a set of Linux namespaces with one IP address. Its only network interface, the
-//! *cable*, ends in this process, which so acts as the Ethernet switch. Each node has a host with
-//! the node's number, and all clients share the last one.
+//! A host's only network interface, the *cable*, ends in this process, which so acts as the
+//! Ethernet switch.
 //!
 //! Where namespaces are forbidden, each node has only an address on loopback, and no packet passes
 //! through here.

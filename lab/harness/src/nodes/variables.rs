@@ -1,6 +1,5 @@
 //! The environment variables through which a command of the server file learns about its node and
-//! the cluster. The *server file* is the YAML file of `--server`, with the shell commands that run
-//! a server and its client. `docs/reference/test-servers.md` lists the variables for users.
+//! the cluster. `docs/reference/test-servers.md` lists the variables for users.
 
 use std::net::Ipv4Addr;
 use std::process::Command;

@@ -1,12 +1,10 @@
 //! The bank workload: clients transfer money between accounts, and every read of all accounts must
-//! have the same total and no negative balance. The *checker* judges that from the *history*, the
-//! record of the clients' operations.
+//! have the same total and no negative balance.
 //!
-//! Losing a whole transfer keeps the total. So a *ledger*, [`Transfers`], records the transfers,
-//! and its *audit* compares them with the *final reads*, which nodes answer after all faults have
-//! ended. A transfer of unknown outcome may or may not have happened, so each account has a range
-//! of possible balances. For example, an account that opens with 10, certainly gets 3 and perhaps
-//! pays 5 must end between 8 and 13.
+//! Losing a whole transfer keeps the total. So the ledger, [`Transfers`], records the transfers,
+//! and its audit compares them with the final reads. A transfer of unknown outcome may or may not
+//! have happened, so each account has a range of possible balances. For example, an account that
+//! opens with 10, certainly gets 3 and perhaps pays 5 must end between 8 and 13.
 
 use std::collections::BTreeMap;
 
@@ -90,9 +88,10 @@ struct ChangeBounds {
     greatest: i64,
 }
 
-/// The ledger of a bank. A transfer is *lost* if the final reads of all nodes have wrong balances,
-/// and *late* if only some have. Balances do not show which or how many transfers are missing, so
-/// an audit counts at most one as lost or late, and then none as *read back*, that is, confirmed.
+/// The ledger of a bank. A transfer counts as lost if the final reads of all nodes have wrong
+/// balances, and as late if only some have. Balances do not show which or how many transfers are
+/// missing, so an audit counts at most one as lost or late, and then none as *read back*, that is,
+/// confirmed.
 ///
 /// All nodes may also merely lag. The run therefore repeats its final reads for a while as long as
 /// the audit finds a lost or late transfer, and only the last audit counts.

@@ -10,8 +10,8 @@
 //! | `commit_offsets` | store the offsets that the last poll has reached | not recorded |
 //!
 //! In the end a new consumer on each node reads every log from its start, in the *final polls*. The
-//! *history*, the record of the operations, is judged after the run. It lacks the offsets that
-//! polls ask for and the committed offsets, so `OffsetChecker` judges those as the replies arrive.
+//! history lacks the offsets that polls ask for and the committed offsets, so `OffsetChecker`
+//! judges those as the replies arrive.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

@@ -1,10 +1,8 @@
 //! Chooses the keys and values of registers, lists and logs.
 //!
 //! The writes of each key have the values 1, 2, 3 and so on, so a read shows which write it saw.
-//! Writes go to a fixed number of *active* keys. A key that has had its share of writes is
+//! Writes go to a fixed number of *active keys*. A key that has had its share of writes is
 //! *retired* and replaced by a new one, which keeps each key's history short for the checker.
-//!
-//! At the end of a run, clients make *final reads* of all keys, to see which writes have survived.
 
 use std::collections::HashMap;
 

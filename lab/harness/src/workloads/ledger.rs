@@ -5,9 +5,7 @@
 //! order. The checker of consistency therefore accepts such a run, and durability needs a check of
 //! its own.
 //!
-//! A *ledger* records the writes of a run, and the *final reads* that nodes answer after the faults
-//! have ended. Its *audit* compares the two. `writes` has the ledger of sets, lists and registers,
-//! and `bank` has that of the bank.
+//! `writes` has the ledger of sets, lists and registers, and `bank` has that of the bank.
 
 use std::ops::Range;
 use std::time::Duration;

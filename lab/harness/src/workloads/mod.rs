@@ -1,13 +1,12 @@
 //! The workloads of `synod test --bin` and `--server`. Most are Maelstrom's, and
 //! docs/reference/test.md lists their requests.
 //!
-//! The *history* is the record of the clients' operations, and the *checker* (`synod_check`) judges
-//! it. A *workload* decides what clients ask, what a reply means for the history, and what the
-//! history must satisfy. At the end of a run, when all faults have ended, most workloads make
-//! *final reads* of all data, which show whether acknowledged writes have survived.
+//! A *ledger* records the writes of a run, and its *audit* compares them with the final reads. A
+//! ledger is needed because weak consistency models allow a history in which an acknowledged write
+//! is never seen.
 //!
-//! A *ledger* compares the final reads with the writes. It is needed because weak consistency
-//! models allow a history in which an acknowledged write is never seen.
+//! An acknowledged write is *lost* if no node's final read has it, and *late* if some final read
+//! lacks it, but it may still arrive there.
 //!
 //! This file has the properties of each workload, and chooses its three parts:
 //!

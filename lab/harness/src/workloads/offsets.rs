@@ -1,8 +1,8 @@
 //! Judges what the history of the kafka workload does not record: the offsets that polls ask for,
 //! and the committed offsets.
 //!
-//! A key names a log, and an *offset* is a position in it. A consumer *commits* the offset that it
-//! has reached, and the next consumer of that log starts there. The rules are:
+//! Keys and offsets are defined in `kafka`. A consumer *commits* the offset that it has reached in
+//! a log, and the next consumer of that log starts there. The rules are:
 //!
 //! - A poll returns nothing before the requested offset, and skips no message.
 //! - A committed offset that a node lists is one that some client has committed. Any other offset

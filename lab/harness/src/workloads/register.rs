@@ -2,8 +2,8 @@
 //! by default must be linearizable.
 //!
 //! Half of the requests are reads, a quarter writes and a quarter compare-and-sets. `keys` gives
-//! each write of a register a new value, counted from 1. At the end of a run, clients make *final
-//! reads* of all written registers, to see which writes have survived.
+//! each write of a register a new value, counted from 1. The final reads cover all written
+//! registers.
 
 use std::collections::HashMap;
 

@@ -3,8 +3,7 @@
 //! and in that broadcast suggests a *topology*, a list of neighbors for each node.
 //!
 //! The checker judges the history. This file also follows each element through the reads, to say
-//! where missing elements are, and to measure how fast elements spread. A *final read* is the read
-//! that each node answers at the end of the run, after all faults have ended.
+//! where missing elements are, and to measure how fast elements spread.
 //!
 //! An element is *known* once its add, or a read that has it, completes. Its *stable latency* is
 //! the time from then to the start of the last read that lacks it. For example, if an add completes

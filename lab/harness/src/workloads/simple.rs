@@ -5,8 +5,7 @@
 //! - g-counter and pn-counter: clients add to one counter, and in the end every node must have the
 //!   sum. A g-counter only grows, and a pn-counter also gets negative deltas.
 //!
-//! The checker judges those rules. This file only generates the requests and reads the replies. A
-//! *final read* is sent after all faults have ended, to see what data has survived.
+//! The checker judges those rules. This file only generates the requests and reads the replies.
 
 use std::collections::HashSet;
 

@@ -1,8 +1,7 @@
 //! The txn-list-append and txn-rw-register workloads: short transactions over a few keys, from
 //! which the checker infers the isolation level.
 //!
-//! At the end of a run, clients make *final reads* of all written keys, to see which writes have
-//! survived.
+//! The final reads cover all written keys.
 //!
 //! A transaction is a list of *steps*, each `[function, key, value]`. The reply repeats the steps,
 //! and fills in the values that were read:

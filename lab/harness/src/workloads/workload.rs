@@ -1,9 +1,5 @@
 //! The interface between a workload and the clients that run it.
 //!
-//! A *workload* decides what clients ask, and what the replies mean. The *history* is the record of
-//! their operations, which the checker judges. The *load* is the main phase of a run, in which
-//! faults are injected.
-//!
 //! A [`Workload`] does no I/O. The module `nodes` asks it for a client's next [`Request`], sends
 //! that, and handles errors and timeouts. A successful [`Reply`] goes back to the workload, which
 //! extracts the operation's result for the history.

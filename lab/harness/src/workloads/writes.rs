@@ -1,11 +1,9 @@
-//! The *ledger* of sets, lists and registers. It records the writes of a run, and the *final
-//! reads*, which nodes answer after all faults have ended. Its *audit* finds the acknowledged
-//! writes that the final reads lack. The checker cannot always do that, because weak consistency
-//! models allow a write that is never seen. The method is our own.
+//! The ledger of sets, lists and registers. Its audit finds the acknowledged writes that the final
+//! reads lack. The checker cannot always do that, because weak consistency models allow a write
+//! that is never seen. The method is our own.
 //!
-//! Each write of a key has a value of its own, so a final read shows which writes it has. A write
-//! is *lost* if no node's final read has it, and *late* if only some have it. Two rules avoid false
-//! accusations:
+//! Each write of a key has a value of its own, so a final read shows which writes it has. Two rules
+//! avoid false accusations:
 //!
 //! - A register keeps only one value. So its final read lacks a write only if it has no value, or
 //!   a value that was certainly written earlier.

@@ -7,8 +7,8 @@
 //!
 //! Enumerated ([`Space`](super::Space)): every choice of traitors, both orders of a loyal
 //! commander, and every combination of messages to loyal generals. Silence is not a separate
-//! choice, because it counts as *retreat*; nor are messages among traitors, because no loyal
-//! general depends on them.
+//! choice, because it counts as retreat; nor are messages among traitors, because no loyal general
+//! depends on them.
 
 use synod_core::Rng;
 
