@@ -1,6 +1,6 @@
 //! Distinguishes a late replica from one that has lost data.
 //!
-//! After all faults have ended, the run waits for `--recovery-time`. Then the *final reads* ask the
+//! After all faults have ended, the run waits for `--recovery-time`. Then the final reads ask the
 //! nodes for their data, and the verdict depends on them. But an asynchronous standby, for example,
 //! may need longer to catch up after a partition, and would be accused of losing writes. So before
 //! the final reads, the servers are read until they agree, for at most `--convergence-time`. They

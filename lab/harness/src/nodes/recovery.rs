@@ -2,13 +2,11 @@
 //! down violates no consistency level, and would otherwise pass.
 //!
 //! Each request counts for several *parts* of the service: its node, its type, and reads or writes
-//! as a whole. The *load* is the main phase of a run, in which clients send requests and faults
-//! occur. After it, [`super::phases`] sends requests until all parts work again, or until
+//! as a whole. After the load, [`super::phases`] sends requests until all parts work again, or until
 //! `--recovery-time` is over. A part that has only failed since the load makes the verdict unknown.
 //!
 //! A request counts at the time when it was sent, because one that was sent during a fault may fail
-//! long after it. All times are measured from the start of the run. The comparisons rely on `None`,
-//! for "never", being less than any time.
+//! long after it. The comparisons rely on `None`, for "never", being less than any time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

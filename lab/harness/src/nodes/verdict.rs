@@ -1,16 +1,14 @@
 //! Concludes a run: stops its nodes, chooses its verdict, and assembles its outcome.
 //!
 //! A run that a [misbehaving node](super::misbehavior) has ended has its verdict already. Any other
-//! run has several *findings*: the checker's result, the failures of its servers, and *objections*.
-//! An objection is a reason not to pass a run although its history may be consistent, for example
-//! that no write ever succeeded.
+//! run has several *findings*: the checker's result, the failures of its servers, and objections,
+//! for example that no write ever succeeded.
 //!
 //! The worst finding becomes the verdict, and the others become warnings. A violation in the
 //! history comes first, then any other invalid finding, then an unknown one. The run is valid only
 //! if there is none of these.
 //!
-//! The *final reads* ask the nodes for their data after all faults have ended. An `Audit` compares
-//! them with the acknowledged writes. To *exercise* something is to really put it to the test.
+//! An `Audit` compares the final reads with the acknowledged writes.
 //!
 //! A run tests either servers (`--server`), through a client program of the user, or a program that
 //! speaks Maelstrom's protocol itself (`--bin`). `servers` is empty in the second case. Servers
@@ -69,9 +67,9 @@ impl ProgramRun<'_> {
             self.warnings.extend(coverage::warnings(&faults));
         }
 
-        // A *figure* is a measurement for the report. A valid verdict on servers also quotes two of
-        // them, to show how much was tested: the writes that were read back, such as "40 of 40
-        // acknowledged writes read back", and what was exercised, such as "3 of 4 faults hit".
+        // A valid verdict on servers quotes two figures, to show how much was tested: the writes that
+        // were read back, such as "40 of 40 acknowledged writes read back", and what was exercised,
+        // such as "3 of 4 faults hit".
         let mut figures = self.figures(end.as_secs_f64());
         if let Some(writes) = self.writes_figure(&audit) {
             if is_valid && has_servers {
@@ -298,10 +296,8 @@ impl ProgramRun<'_> {
         // The disk faults may never have reached the data.
         objections.extend(self.disk_objection());
 
-        // A *miss* is a fault that could not be injected: the user's command for it has failed, or
-        // a clock skew has not reached the server. If no fault of that kind has ever worked, the
-        // test's setup is wrong, and the first miss of the kind becomes an objection. Otherwise a
-        // miss is only a warning, which is added elsewhere.
+        // If no fault of a kind has ever worked, the test's setup is wrong, and the first miss of the
+        // kind becomes an objection. Otherwise a miss is only a warning, which is added elsewhere.
         let mut reported = Vec::new();
         for (kind, reason) in &self.nemesis.misses {
             let mut faults = self.nemesis.started.iter().filter(|fault| fault.kind == *kind);
