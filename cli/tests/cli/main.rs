@@ -56,6 +56,7 @@ mod proxy;
 mod quota_alarms;
 mod release_0_3;
 mod release_0_4;
+mod release_0_5;
 mod restore;
 #[cfg(feature = "lab")]
 mod run_page;

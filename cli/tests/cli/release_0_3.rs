@@ -5,6 +5,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use serde_json::{Value, json};
 
@@ -34,16 +35,31 @@ pub(crate) fn copy_directory(from: &Path, to: &Path) {
     }
 }
 
-/// Starts a member whose stored peer URLs are Unix sockets in the current directory.
-pub(crate) fn start_on_unix_socket(cluster: &Cluster, member: &Member) -> Process {
+/// The command for a member whose stored peer URLs are Unix sockets in its current directory.
+pub(crate) fn command_on_unix_socket(directory: &Path, member: &Member) -> Command {
     let url = format!("unix://{}:1", member.name);
     member.add_flags([
         format!("--listen-peer-urls={url}"),
         format!("--initial-advertise-peer-urls={url}"),
     ]);
     let mut command = member.command();
-    command.current_dir(cluster.directory()).arg("--log-level=error");
-    Process::start(&mut command)
+    command.current_dir(directory).arg("--log-level=error");
+    command
+}
+
+/// Starts such a member in the cluster's directory.
+pub(crate) fn start_on_unix_socket(cluster: &Cluster, member: &Member) -> Process {
+    Process::start(&mut command_on_unix_socket(cluster.directory(), member))
+}
+
+/// Creates a member's data directory from a saved snapshot.
+#[track_caller]
+pub(crate) fn restore_snapshot(member: &Member, file: &Path) {
+    let flags = member.flags();
+    let mut words = vec!["snapshot", "restore", file.to_str().expect("a UTF-8 path")];
+    words.extend(flags.iter().map(String::as_str));
+    let (is_success, output) = synod(&words);
+    assert!(is_success, "{output}");
 }
 
 /// Runs a client command against a member, and returns its JSON output.
@@ -140,13 +156,7 @@ fn a_data_directory_with_quotas_opens() {
 #[test]
 fn a_saved_snapshot_with_quotas_is_restored() {
     let cluster = Cluster::prepare(1, &[]);
-    let file = fixture("quotas.db");
-    let flags = cluster.members[0].flags();
-    let mut words = vec!["snapshot", "restore", file.to_str().expect("a UTF-8 path")];
-    words.extend(flags.iter().map(String::as_str));
-    let (is_success, output) = synod(&words);
-    assert!(is_success, "{output}");
-
+    restore_snapshot(&cluster.members[0], &fixture("quotas.db"));
     cluster.revive(0);
     assert_state_with_quotas(&cluster);
 }

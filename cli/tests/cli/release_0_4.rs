@@ -24,23 +24,23 @@ fn fixture(name: &str) -> PathBuf {
 }
 
 /// Prepares a cluster with copies of the data directories in a fixture.
-fn prepare(name: &str, count: usize, flags: &[&str]) -> Cluster {
+pub(crate) fn prepare(fixture: &Path, count: usize, flags: &[&str]) -> Cluster {
     let cluster = Cluster::prepare(count, flags);
     for member in &cluster.members {
-        copy_directory(&fixture(name).join(&member.name), &member.data);
+        copy_directory(&fixture.join(&member.name), &member.data);
     }
     cluster
 }
 
 #[track_caller]
-fn await_reads(member: &Member) {
+pub(crate) fn await_reads(member: &Member) {
     until("the member serves", || member.client().read("key").is_ok());
 }
 
 /// Prepares the two members of a fixture, and starts its witness.
-fn prepare_pair(name: &str) -> (Cluster, Process) {
-    let cluster = prepare(name, 2, &["--witness-url=unix://witness:1"]);
-    copy_directory(&fixture(name).join("witness"), &cluster.directory().join("witness"));
+pub(crate) fn prepare_pair(fixture: &Path) -> (Cluster, Process) {
+    let cluster = prepare(fixture, 2, &["--witness-url=unix://witness:1"]);
+    copy_directory(&fixture.join("witness"), &cluster.directory().join("witness"));
     let mut command = Command::new(SYNOD);
     command.args(["witness", "--data-dir=witness", "--listen-url=unix://witness:1"]);
     let witness = Process::start(command.current_dir(cluster.directory()).stderr(Stdio::null()));
@@ -59,7 +59,7 @@ fn object_names(directory: &Path) -> BTreeSet<OsString> {
 /// Waits until the pair of a fixture can lose a member, and checks that it has registered no new
 /// object for that.
 #[track_caller]
-fn await_protection_by_old_object(cluster: &Cluster, name: &str) {
+fn await_protection_by_old_object(cluster: &Cluster, fixture: &Path) {
     let is_protected = |member: &Member| member.metric("synod_witness_can_lose_member") == Some(1);
     until("the pair can lose a member", || cluster.members.iter().all(is_protected));
     for member in &cluster.members {
@@ -67,17 +67,22 @@ fn await_protection_by_old_object(cluster: &Cluster, name: &str) {
         until("the witness is OK", || status().contains("witness: OK"));
     }
     let names = object_names(&cluster.directory().join("witness"));
-    assert_eq!(names, object_names(&fixture(name).join("witness")));
+    assert_eq!(names, object_names(&fixture.join("witness")));
 }
 
-/// A pair keeps its registered object, and either member can continue alone with that object.
 #[test]
 fn a_pair_keeps_its_witness_and_fails_over() {
+    assert_pair_fails_over(&fixture("store/witness"));
+}
+
+/// Checks that a pair keeps its registered object, and that either member can continue alone with
+/// that object.
+pub(crate) fn assert_pair_fails_over(fixture: &Path) {
     for (victim, survivor) in [(0, 1), (1, 0)] {
-        let (cluster, _witness) = prepare_pair("store/witness");
+        let (cluster, _witness) = prepare_pair(fixture);
         let start = |member| start_on_unix_socket(&cluster, member);
         let mut processes: Vec<_> = cluster.members.iter().map(start).collect();
-        await_protection_by_old_object(&cluster, "store/witness");
+        await_protection_by_old_object(&cluster, fixture);
 
         drop(processes.remove(victim));
         let survivor = &cluster.members[survivor];
@@ -87,11 +92,15 @@ fn a_pair_keeps_its_witness_and_fails_over() {
     }
 }
 
-/// The object names `m0` as the holder, so `m0` serves without its peer. The peer then gets the
-/// write that it has missed.
 #[test]
 fn the_holder_of_a_witness_continues_alone() {
-    let (cluster, _witness) = prepare_pair("store/witness-alone");
+    assert_holder_continues_alone(&fixture("store/witness-alone"));
+}
+
+/// The object names `m0` as the holder, so `m0` serves without its peer. The peer then gets the
+/// write that it has missed.
+pub(crate) fn assert_holder_continues_alone(fixture: &Path) {
+    let (cluster, _witness) = prepare_pair(fixture);
     let expected = json!([key_value("alone", "m0", 3, 3, 1), key_value("key", "value", 2, 2, 1)]);
     let mut processes = Vec::new();
     for member in &cluster.members {
@@ -99,13 +108,13 @@ fn the_holder_of_a_witness_continues_alone() {
         await_reads(member);
         assert_eq!(all_keys(member), expected);
     }
-    await_protection_by_old_object(&cluster, "store/witness-alone");
+    await_protection_by_old_object(&cluster, fixture);
 }
 
 /// The voters remember that their stopped learner is a read replica, which then serves again.
 #[test]
 fn a_read_replica_stays_one() {
-    let cluster = prepare("store/read-replica", 3, &["--max-learners=1"]);
+    let cluster = prepare(&fixture("store/read-replica"), 3, &["--max-learners=1"]);
     let [voter, other_voter, replica] = &cluster.members[..] else { panic!("three members") };
     let _voters = [voter, other_voter].map(|member| start_on_unix_socket(&cluster, member));
     await_reads(voter);
@@ -178,7 +187,7 @@ fn assert_state_with_long_values(member: &Member) {
 /// Long values are found in the file that the snapshot names, in the snapshot, and in the log.
 #[test]
 fn a_data_directory_with_long_values_opens() {
-    let cluster = prepare("store/values", 1, &[]);
+    let cluster = prepare(&fixture("store/values"), 1, &[]);
     // The second start reads what today's code has added to the old files.
     for _ in 0..2 {
         let _process = start_on_unix_socket(&cluster, &cluster.members[0]);
@@ -186,17 +195,24 @@ fn a_data_directory_with_long_values_opens() {
     }
 }
 
+/// Verifies a continuous backup with this newest revision, and starts a single member from it.
+pub(crate) fn restore_backup(fixture: &Path, revision: i64, hash: u32) -> Cluster {
+    let cluster = Cluster::prepare(1, &[]);
+    let directory = cluster.directory().join("backup");
+    copy_directory(fixture, &directory);
+    let url = format!("file://{}", directory.display());
+    let (is_success, output) = synod(&["backup", "verify", &url]);
+    let verdict = format!("{revision}: verified, HashKV {hash}");
+    assert!(is_success && output.contains(&verdict), "{output}");
+
+    cluster.members[0].start_with(&format!("--restore-url={url}"));
+    cluster
+}
+
 /// A continuous backup is verified, and a cluster starts from its base and its changes.
 #[test]
 fn a_continuous_backup_is_restored() {
-    let cluster = Cluster::prepare(1, &[]);
-    let directory = cluster.directory().join("backup");
-    copy_directory(&fixture("store/backup"), &directory);
-    let url = format!("file://{}", directory.display());
-    let (is_success, output) = synod(&["backup", "verify", &url]);
-    assert!(is_success && output.contains(&format!("15: verified, HashKV {HASH}")), "{output}");
-
-    cluster.members[0].start_with(&format!("--restore-url={url}"));
+    let cluster = restore_backup(&fixture("store/backup"), 15, HASH);
     assert_state_with_long_values(&cluster.members[0]);
 }
 
@@ -204,12 +220,17 @@ fn a_continuous_backup_is_restored() {
 #[cfg(feature = "lab")]
 #[test]
 fn a_history_of_the_tester_is_checked() {
-    let file = fixture("tester/history.jsonl");
+    assert_linearizable(&fixture("tester/history.jsonl"), "register", 46);
+}
+
+/// Checks a history, and that it is read with this model and this number of operations.
+#[cfg(feature = "lab")]
+pub(crate) fn assert_linearizable(file: &Path, model: &str, operations: u64) {
     let (is_success, output) = synod(&["check", "--json", file.to_str().expect("a UTF-8 path")]);
     assert!(is_success, "{output}");
     let report: Value = serde_json::from_str(&output).expect("JSON");
-    assert_eq!(report["model"], "register");
-    assert_eq!(report["operations"], 46);
+    assert_eq!(report["model"], model);
+    assert_eq!(report["operations"], operations);
     assert_eq!(report["linearizable"], true);
 }
 
