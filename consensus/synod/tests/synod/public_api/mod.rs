@@ -1,10 +1,10 @@
 //! The public API of `synod` and `synod::sim` in release 0.3 (commit 5a96480a), as a program that uses every item.
-//! The module `release_0_4` adds the items of release 0.4.
+//! The modules `release_0_4` and `release_0_5` add the items that are new in those releases.
 //!
 //! Nothing here runs. If this module no longer compiles, a user's program may no longer compile either: restore the item,
 //! and do not edit its use here. Items are named by their public paths, so they may move between our crates.
 //!
-//! `synod::protocol` and `synod::engine` are pinned as release 0.4 has them, and not as release 0.3 had them.
+//! `synod::protocol` and `synod::engine` are pinned as release 0.4 has them, and not as release 0.3 or 0.5 has them.
 //!
 //! | function | what it pins |
 //! |---|---|
@@ -19,6 +19,7 @@
 
 mod node;
 mod release_0_4;
+mod release_0_5;
 mod sim;
 mod traits;
 mod values;

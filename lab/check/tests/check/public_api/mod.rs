@@ -1,5 +1,5 @@
 //! The public API of `synod-check` in release 0.3 (commit 5a96480a), as a program that uses every item.
-//! The module `release_0_4` adds the items of release 0.4.
+//! The modules `release_0_4` and `release_0_5` add the items that are new in those releases.
 //!
 //! Nothing here runs. If this module no longer compiles, a user's program may no longer compile either: restore the item,
 //! and do not edit its use here. Items that were added later may be pinned in the same way when they are released.
@@ -26,6 +26,7 @@ mod history;
 mod model;
 mod reexports;
 mod release_0_4;
+mod release_0_5;
 mod traits;
 mod verdict;
 
