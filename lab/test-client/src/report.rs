@@ -330,7 +330,7 @@ impl<'a> Report<'a> {
     /// also deny all warnings of a program that needs only a part of etcd.
     fn warn_of_untested_rules(&self) {
         for rule in &self.args.deny {
-            let scenario = rule.scenario();
+            let scenario = Scenario::testing(*rule);
             let is_tested = self
                 .outcomes
                 .iter()

@@ -1,6 +1,6 @@
 //! The scenarios and their triggers. `faults` has their steps.
 
-use crate::rules::Activity;
+use crate::rules::{Activity, Rule};
 
 /// What happens to the program in one run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -31,6 +31,18 @@ impl Scenario {
             Scenario::WriteTimeout => "write-timeout",
             Scenario::Partition => "partition",
             Scenario::TokenExpiry => "token-expiry",
+        }
+    }
+
+    /// The scenario that is meant to show a breach of the rule.
+    pub(crate) fn testing(rule: Rule) -> Scenario {
+        match rule {
+            Rule::DeadWatch => Scenario::Compaction,
+            Rule::WatchGap => Scenario::Reconnect,
+            Rule::DeadLease | Rule::LostKey => Scenario::LeaseExpiry,
+            Rule::DeadToken => Scenario::TokenExpiry,
+            Rule::DoubleWrite => Scenario::WriteTimeout,
+            Rule::SilentWatch => Scenario::Partition,
         }
     }
 

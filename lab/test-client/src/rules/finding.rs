@@ -5,7 +5,6 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::excerpt::Excerpt;
-use crate::scenario::Scenario;
 
 /// A mistake that a program can make. Failures come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -36,18 +35,6 @@ impl Rule {
     /// break them.
     fn is_failure(self) -> bool {
         matches!(self, Rule::DeadWatch | Rule::WatchGap | Rule::DeadLease | Rule::DeadToken)
-    }
-
-    /// The scenario that is meant to show a breach of the rule.
-    pub(crate) fn scenario(self) -> Scenario {
-        match self {
-            Rule::DeadWatch => Scenario::Compaction,
-            Rule::WatchGap => Scenario::Reconnect,
-            Rule::DeadLease | Rule::LostKey => Scenario::LeaseExpiry,
-            Rule::DeadToken => Scenario::TokenExpiry,
-            Rule::DoubleWrite => Scenario::WriteTimeout,
-            Rule::SilentWatch => Scenario::Partition,
-        }
     }
 
     /// The usual fix.
