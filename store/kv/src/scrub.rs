@@ -75,6 +75,11 @@ impl Scrub {
         matches!(self.phase, Phase::Idle)
     }
 
+    /// The size of the removed records that are still in their chunks.
+    pub(crate) fn dead_bytes(&self) -> usize {
+        self.dead.iter().map(|dead| dead.bytes).sum()
+    }
+
     /// Sweeps `budget` keys, fewer if they have many versions, or replaces one run of chunks.
     /// Returns true if there is more to do.
     pub(crate) fn step(&mut self, mvcc: &mut Mvcc, budget: usize) -> bool {

@@ -179,6 +179,15 @@ fn rare_combinations_heal() {
     }
 }
 
+/// After a long load, a full volume has no room to spare for the compacted versions in memory. A
+/// change of what seeds draw makes this an ordinary seed.
+#[test]
+fn compacted_versions_take_no_room_from_a_repair() {
+    let options = crate::run_options("combined-damage", 15);
+    let outcome = RAFT.run(60_001_433, &options, Recorder::default()).expect("it was drawn");
+    assert_eq!(outcome.violation, None);
+}
+
 /// A lone member does not stop if only the reply of a write needs a damaged value.
 #[test]
 fn an_unreadable_reply_stops_no_member() {

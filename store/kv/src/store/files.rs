@@ -156,7 +156,9 @@ impl Store {
                 + self.leases.len()
                 + 4 * self.members.len()
                 + SNAPSHOT_ENTRIES_MIN;
-            let bytes = arena.bytes_held() + arena.values.open_bytes() + entries * ENTRY_BYTES;
+            // No snapshot has dead records. Room that was kept for them would be missing in a repair.
+            let record_bytes = arena.bytes_held().saturating_sub(self.scrub.dead_bytes());
+            let bytes = record_bytes + arena.values.open_bytes() + entries * ENTRY_BYTES;
             files.expect_snapshots_of(bytes as u64);
         }
     }
