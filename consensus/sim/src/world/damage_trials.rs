@@ -22,7 +22,8 @@ use crate::trace::FaultDuration;
 
 const HEALS: &str = "a cluster with an intact copy of each value heals by itself";
 
-/// A cluster must heal within so many election timeouts after the last command of the trial.
+/// A cluster must heal within so many election timeouts after the last command of the trial. A repair
+/// takes one file after another, so a voter with more files of values gets one timeout for each.
 const HEALING_ELECTIONS_MAX: u32 = 2 * LIVENESS_ELECTIONS_MAX;
 /// The number of keys that the trial writes, and the size of each value.
 const KEYS: u64 = 36;
@@ -288,7 +289,10 @@ impl<S: Subject> World<S> {
         scrub_at: Time,
         obstacle: fn(&mut Self, NodeId) -> Option<&'static str>,
     ) -> Option<()> {
-        let end = self.now + self.plan.answer * HEALING_ELECTIONS_MAX;
+        let file_counts =
+            self.voters().into_iter().map(|id| files(self.disk(id), "values-").len() as u32);
+        let elections = file_counts.fold(HEALING_ELECTIONS_MAX, u32::max);
+        let end = self.now + self.plan.answer * elections;
         while self.violation.is_none() {
             self.run_timers(scrub_at);
             if self.now < scrub_at {
@@ -299,7 +303,7 @@ impl<S: Subject> World<S> {
                 return self.violation.is_none().then_some(());
             };
             if self.now >= end {
-                let when = format!("after {HEALING_ELECTIONS_MAX} election timeouts");
+                let when = format!("after {elections} election timeouts");
                 self.report_violation((HEALS, format!("{when}, {id:?} {what}")));
             }
         }
