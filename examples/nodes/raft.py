@@ -41,8 +41,9 @@ class State:
         self.replies: dict[int, Body] = {}
         self.postpone_election()
         self.journal = os.open("journal", os.O_RDWR | os.O_CREAT | os.O_APPEND)
-        # The last line may be torn.
-        *lines, _ = os.read(self.journal, os.fstat(self.journal).st_size).split(b"\n")
+        # The last line may be torn: it lacks its end, or has zeros in place of a lost page.
+        intact, _, _ = os.read(self.journal, os.fstat(self.journal).st_size).partition(b"\0")
+        *lines, _ = intact.split(b"\n")
         os.ftruncate(self.journal, sum(len(line) + 1 for line in lines))
         for self.term, self.vote, start, entries in map(json.loads, lines):
             if node.bug != "forget-log":
