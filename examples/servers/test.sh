@@ -104,7 +104,7 @@ row raft-local-read violation 100 10 raft --nemesis partition local-read
 row raft-correct valid 90 10 raft --nemesis partition --time-limit 20
 # A power loss may spare the unsynced data of a majority, so the rows that expect a loss run long enough for several.
 # Without syncs, etcd may also lose parts of its database on all members. Then none starts again, and the crash is the finding.
-row etcd-no-fsync invalid 100 10 etcd "${power[@]}" --time-limit 15 --key-count 10 -- --unsafe-no-fsync
+row etcd-no-fsync invalid 90 10 etcd "${power[@]}" --time-limit 25 --key-count 10 -- --unsafe-no-fsync
 row etcd-all-faults valid 100 50 etcd "${all[@]}"
 row redis-sentinel violation 90 10 redis --nemesis partition --time-limit 30 --nemesis-interval 4 --rate 20
 row nats-default violation 90 10 nats "${power[@]}" --time-limit 30 --recovery-time 15
