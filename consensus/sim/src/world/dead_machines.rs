@@ -218,9 +218,9 @@ impl<S: Subject> World<S> {
             return;
         };
         // Without the failure detector, elections do not know the round trip. Only their random
-        // timeouts then end split votes, which needs a round trip far below the timeout.
-        let longest =
-            if self.plan.detection == Detection::Off { timeout / 10 } else { timeout / 2 };
+        // timeouts then end split votes, which needs a round trip far below their jitter.
+        let jitter = self.plan.election - timeout;
+        let longest = if self.plan.detection == Detection::Off { jitter / 10 } else { timeout / 2 };
         let round_trip = self.rng.span(heartbeat, heartbeat * 4).min(longest);
         self.silence_all_but(&[alive, &[leader]].concat());
         self.set_latency(round_trip / 2);

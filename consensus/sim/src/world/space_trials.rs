@@ -157,7 +157,7 @@ impl<S: Subject> World<S> {
         })
     }
 
-    fn running(&self, id: NodeId) -> Result<&Process<S>, TrialEnd> {
+    pub(super) fn running(&self, id: NodeId) -> Result<&Process<S>, TrialEnd> {
         self.nodes[id.0 as usize - 1].running.as_ref().ok_or(TrialEnd::Unsuited)
     }
 
