@@ -27,4 +27,6 @@ synod_core::thread_mutants! {
     IgnoresStranded,
     /// Restore: of two copies of a cluster, the one with the longer log wins.
     IgnoresBranches,
+    /// Restore: a slow clock is trusted once the states from before it have expired.
+    ForgetsExpiredClock,
 }

@@ -11,11 +11,13 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use synod_core::Index;
+use synod_core::{Index, mutant};
 
 use crate::journal::Batch;
 use crate::ledger::{BackupLedger, Checkpoint};
+use crate::mutants::Mutant;
 use crate::names::{Object, StoredState};
+use crate::tracker::CHECKPOINT_INTERVAL_MAX;
 use crate::{Catalog, Error, Position, Timestamp};
 
 /// The difference between members' clocks that a restore by time does not take for a jump.
@@ -101,7 +103,7 @@ impl Catalog {
             return Ok(found.map(Object::end));
         }
         // With correct clocks, exactly one object spans the time.
-        spanning.retain(|place| !is_jump(&line, *place));
+        spanning.retain(|place| !is_jump(&line, *place) && !is_jump_over_run(&line, *place));
         if let (Some(&first), Some(&last)) = (spanning.first(), spanning.last())
             && is_one_moment(&line[first..=last], at)
         {
@@ -181,6 +183,19 @@ fn is_jump(line: &[Object], place: usize) -> bool {
             other.index > to.index && is_before(other, &to) && !is_before(other, &from);
         is_earlier_state_inside || is_later_state_inside
     })
+}
+
+/// Whether the object `line[place]` seems to begin long before its run. That still shows a jump
+/// after the states from before a slow clock have expired, because a run's number is its start time.
+fn is_jump_over_run(line: &[Object], place: usize) -> bool {
+    mutant!(ForgetsExpiredClock => return false);
+    let object = line[place];
+    let began = Timestamp(object.run);
+    // A run from the empty store may begin at any time after its first batches. Any other begins
+    // with the current state, whose last batch is at most as old as an idle cluster's checkpoint.
+    let is_from_empty_store = line[0].to.index == Index::ZERO;
+    let earliest = began.minus(CHECKPOINT_INTERVAL_MAX + CLOCK_SKEW_MAX);
+    !is_from_empty_store && object.start().time < earliest && began < object.to.time
 }
 
 /// Whether the first and the last of these objects both span `at` only because clocks differ a

@@ -18,7 +18,7 @@ use crate::mutants::Mutant;
 use crate::{Backup, Error};
 
 /// The longest time between two uploads of an idle cluster's backup.
-const CHECKPOINT_INTERVAL_MAX: Duration = Duration::from_secs(300);
+pub(crate) const CHECKPOINT_INTERVAL_MAX: Duration = Duration::from_secs(300);
 /// How often the leader confirms its leadership, and considers a checkpoint.
 const TICK: Duration = Duration::from_secs(1);
 /// How long after a read barrier the time of applying a batch counts as its commit time. A leader
