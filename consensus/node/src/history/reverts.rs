@@ -10,7 +10,7 @@
 //! its waiting clients. Its next start begins with the repair of a rollback.
 
 use synod_core::link::Credentials;
-use synod_core::{NodeId, mutant};
+use synod_core::{Coordinator, NodeId, mutant};
 
 use super::{HistoryGuard, Phase};
 use crate::claim::{Claim, ClaimVerdict};
@@ -104,9 +104,10 @@ impl HistoryGuard {
         let applied = view.replica.applied();
         // A follower promises entries before it applies them. A leader promises only what it has
         // applied, and its log proves nothing: a reverted leader keeps appending entries that
-        // nobody accepts.
+        // nobody accepts. Under basic Paxos, every member does that.
         let is_leaders_promise = view.replica.is_leader() && record.promise.term == log_end.term;
-        let kept_index = if is_leaders_promise { applied } else { log_end.index.max(applied) };
+        let appends = is_leaders_promise || view.protocol.coordinator == Coordinator::Majority;
+        let kept_index = if appends { applied } else { log_end.index.max(applied) };
         // An asynchronous failover may shorten the log.
         let lacks_entries = record.promise.index > kept_index && !view.replica.may_lose_decisions();
         lacks_entries || record.promise.term > log_end.term
