@@ -156,6 +156,18 @@ fn a_grant_may_follow_a_concurrent_revocation() {
     assert_eq!(judge(&text, Binds::RealTime), Some(true));
 }
 
+/// A new store accepts a compaction at zero, but not after a higher one.
+#[test]
+fn a_compaction_at_zero_may_precede_a_concurrent_one() {
+    for (start, expected) in [(0, true), (3, false)] {
+        let text = format!(
+            r#"{{"process":0,"start":1,"end":2,"request":{{"compact":{{"revision":1}}}},"reply":{{"revision":1}}}}
+            {{"process":1,"start":{start},"end":4,"request":{{"compact":{{"revision":0}}}},"reply":{{"revision":1}}}}"#
+        );
+        assert_eq!(judge(&text, Binds::RealTime), Some(expected));
+    }
+}
+
 /// The first reply of a history on a store that was not empty.
 const LATE_START: Exchange<'_> = (PUT_B, r#""revision":11"#);
 

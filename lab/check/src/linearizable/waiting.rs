@@ -194,12 +194,15 @@ impl Replay<'_> {
 
     /// Executes the answered compactions below `revision`, which would be refused after it.
     fn compact_below(&mut self, store: &mut Store, revision: i64) -> Result<(), Evidence> {
-        for &(lower, i) in self.clues.compactions_after(store.compacted) {
+        // A store that was never compacted accepts a compaction at zero, too.
+        let refused_upto =
+            |store: &Store| if store.compacted == 0 { i64::MIN } else { store.compacted };
+        for &(lower, i) in self.clues.compactions_after(refused_upto(store)) {
             if lower >= revision.min(store.revision + 1) {
                 break;
             }
             let is_answered = self.history.operations[i as usize].is_ok();
-            if is_answered && lower > store.compacted && self.is_ready(store, i) {
+            if is_answered && lower > refused_upto(store) && self.is_ready(store, i) {
                 self.compact(store, i, lower)?;
             }
         }
