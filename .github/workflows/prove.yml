@@ -23,7 +23,6 @@ jobs:
     env:
       PARTS: ${{ inputs.parts || 'gate long benchmarks' }}
       SYNOD_ETCD: ${{ vars.SYNOD_ETCD }}
-      SYNOD_ETCD_3_4_SUITE: ${{ vars.SYNOD_ETCD_3_4_SUITE }}
       SYNOD_NATS: ${{ vars.SYNOD_NATS }}
     steps:
       - uses: actions/checkout@v4
