@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use synod_core::{Index, Level, Lineage, Members, NodeId, Properties};
+use synod_protocols::paxos::Paxos;
 use synod_protocols::pbft::Pbft;
 
 use super::HistoryGuard;
@@ -177,6 +178,17 @@ fn a_process_that_forgets_its_own_promise_was_reverted() {
     b.node.status.applied = 9;
     meet(&mut a, &mut b);
     assert!(matches!(b.guard.take_stop(), Some(Stop::Reverted)));
+}
+
+/// A reverted member of basic Paxos prepares new slots, so its log says nothing about what it had.
+#[test]
+fn prepared_slots_hide_no_revert() {
+    let [mut a, mut b] = pair();
+    b.node.protocol = Properties::of::<Paxos>();
+    b.node.status.applied = 9;
+    assert_eq!(b.node.last_index, 10);
+    meet(&mut a, &mut b);
+    assert_eq!(b.exclusion(), Some(Exclusion::RolledBack(A)));
 }
 
 /// The machine's snapshot is taken before the process has completed any exchange. The member then

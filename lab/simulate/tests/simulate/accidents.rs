@@ -8,7 +8,7 @@ use synod_sim::family::Finality;
 use synod_sim::faults::FaultKind;
 use synod_sim::sweep::Proceed;
 use synod_sim::trace::{self, Filter, Recorder};
-use synod_store_sim::protocols::{ALL, MULTIPAXOS, PAXOS, RAFT, Simulator, World};
+use synod_store_sim::protocols::{ALL, MULTIPAXOS, RAFT, Simulator, World};
 
 use crate::{is_enough, run_options, seeds};
 
@@ -45,19 +45,6 @@ fn a_reverted_member_gets_nothing_from_a_peer_that_it_refuses() {
     let (until_stop, _) = after_revert.split_once("n3 stops").expect("it notices the revert");
     assert!(until_stop.contains("n3 refuses a connection"), "{until_stop}");
     assert!(!until_stop.contains("n3 <= n1"), "{until_stop}");
-}
-
-/// In these runs, a reverted member of basic Paxos prepares as many slots as it has forgotten. A
-/// change of what seeds draw makes them ordinary seeds.
-#[test]
-fn prepared_slots_hide_no_revert() {
-    let accidents = "rollback,late-mount,clone,missed-restore,revert,volume-snapshots";
-    let others = "read-error,nearly-full,growth,kill,power,partition,snapshots";
-    let options = run_options(&format!("{accidents},{others}"), 3);
-    for seed in [60_003_837, 60_007_256] {
-        let outcome = PAXOS.run(seed, &options, Recorder::default()).expect("it runs");
-        assert_eq!(outcome.violation, None, "seed {seed}");
-    }
 }
 
 /// The last entry in a machine's log files.
