@@ -46,6 +46,8 @@ def join_others(cluster: Cluster, nodes: list[Node]) -> None:
     nodes[0].run("kubectl -n kube-system scale deployment coredns --replicas=0")
     for node in nodes[1:]:
         cluster.join(node, nodes[0], is_control_plane=True)
+    # `kubeadm join` returns before the node is ready, and `kubeadm upgrade` refuses such a node.
+    nodes[0].run("kubectl wait nodes --all --for condition=Ready --timeout 120s")
     nodes[0].run("kubectl create configmap written")
 
 
