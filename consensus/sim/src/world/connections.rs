@@ -274,6 +274,9 @@ impl<S: Subject> World<S> {
                 }
                 self.with_member(from, |member, now| member.link(now, to, LinkEvent::Down));
             }
+            // The end of the faults cuts a pause short. A hint that the pause has held would then
+            // arrive after its retraction, and stay in force.
+            Stage::FalseHint { is_up: false } if self.epoch > 0 => {}
             Stage::FalseHint { is_up } => {
                 let event =
                     if is_up { LinkEvent::Up(self.node(to).level) } else { LinkEvent::Gone };
