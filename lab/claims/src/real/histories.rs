@@ -1,6 +1,7 @@
 //! Histories of real members at each level, under kills, pauses and partitions: the level that was
 //! asked for holds, and the next stronger one does not.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -13,7 +14,7 @@ use synod_store_sim::store::Record;
 
 use super::{Part, Stage, members, play};
 use crate::lab::{self, Reading, is_answered};
-use crate::reads::{self, Staleness};
+use crate::reads::{self, Glance, Staleness};
 
 /// What a level promises, and the next stronger one.
 #[must_use]
@@ -141,6 +142,8 @@ pub fn run(program: &Program, reading: Reading, operations: u64, seed: u64) -> R
     let mut records: Vec<(usize, Record)> = told;
     // Once all is quiet, every reader looks at every key once more.
     let last = rest(program, &cluster, KEYS, seed, stage.now())?;
+    let last_reads: Vec<Glance> =
+        last.iter().filter_map(|record| reads::glance(record.process as usize, record)).collect();
     let writes = reads::written(&records.iter().map(|(_, record)| *record).collect::<Vec<_>>());
     let glances: Vec<_> =
         records.iter().filter_map(|(client, record)| reads::glance(*client, record)).collect();
@@ -153,19 +156,34 @@ pub fn run(program: &Program, reading: Reading, operations: u64, seed: u64) -> R
     let (own, next) = promised(reading);
     let report = lab::judge(reading.name(), &records);
     let decided = |level| lab::decided(&report, level);
+    let mut holds = decided(own);
+    // For the checker, a write that a fault left without an answer may take effect at any later
+    // time, so it cannot judge convergence. This run knows that the members have come to rest.
+    if own == Level::Eventual && holds.is_none() {
+        holds = have_converged(&last_reads);
+    }
     Ok(Judged {
         program: program.name.clone(),
         reading,
         operations,
         faults,
         verdict: Tight {
-            holds: decided(own),
+            holds,
             stronger: next.and_then(decided),
             why: next.and_then(|next| lab::why(&report, next)),
         },
         staleness,
         seconds,
     })
+}
+
+/// Whether all reads of each key returned one value. It is `None` unless every member has answered
+/// for every key.
+fn have_converged(last_reads: &[Glance]) -> Option<bool> {
+    let answered: BTreeSet<_> = last_reads.iter().map(|read| (read.reader, read.key)).collect();
+    let values: BTreeSet<_> = last_reads.iter().map(|read| (read.key, read.number)).collect();
+    let keys = KEYS as usize;
+    (answered.len() == MEMBERS * keys).then_some(values.len() == keys)
 }
 
 /// Waits until every member answers writes.
@@ -236,4 +254,21 @@ pub(super) fn rest(
         record
     });
     Ok(late.filter(|record| matches!(record.ask, Ask::Get { .. })).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Members have converged if they all answer alike. A member without an answer proves nothing.
+    #[test]
+    fn convergence_needs_the_same_answer_from_every_member() {
+        let read = |reader, key| Glance { reader, key, number: key, asked: Duration::ZERO };
+        let mut reads: Vec<Glance> =
+            (0..MEMBERS).flat_map(|reader| (0..KEYS).map(move |key| read(reader, key))).collect();
+        assert_eq!(have_converged(&reads), Some(true));
+        assert_eq!(have_converged(&reads[1..]), None);
+        reads[0].number += 1;
+        assert_eq!(have_converged(&reads), Some(false));
+    }
 }
