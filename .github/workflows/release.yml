@@ -132,6 +132,7 @@ jobs:
           cp target/pages/play.html "files/synod-$VERSION-course.html"
       - name: Add the chart, the install script and the checksums
         run: |
+          helm lint packages/helm/synod
           helm package packages/helm/synod --destination files
           cp packages/install.sh files
           cd files
