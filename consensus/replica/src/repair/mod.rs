@@ -355,7 +355,12 @@ impl Repair {
             || self.outline.epoch_at(base.at) == Some(base.epoch)
             || base.epoch >= self.outline.last().0
             || self.peers.get(&from).is_some_and(|peer| self.is_authority(&peer.inventory));
-        if is_current && self.state_needed().is_some_and(|needed| base.at >= needed) {
+        if !is_current {
+            // The sender would offer the same snapshot for ever, so another peer gets its turn.
+            self.source = Some((from, self.round.saturating_sub(ROUNDS_FOR_SNAPSHOT)));
+            return;
+        }
+        if self.state_needed().is_some_and(|needed| base.at >= needed) {
             assert_eq!(snapshot.at, base.at, "the log begins where the snapshot ends");
             self.outline.rebase(self.rules.layout, base.clone());
             self.snapshot = Some((snapshot, base));

@@ -1,5 +1,6 @@
 //! The rules of a repair, one at a time, for member 1 of three under Raft.
 
+use synod_core::repair::Terms;
 use synod_core::{Protocol, Wire, empty_batch};
 use synod_protocols::raft::Raft;
 
@@ -169,4 +170,24 @@ fn an_older_copy_is_marked_on_the_wire() {
         let decoded = Inventory::decode_all(inventory.to_bytes()).expect("a valid inventory");
         assert_eq!(decoded.is_older_copy, inventory.is_older_copy);
     }
+}
+
+/// After a failover that lost decisions, a follower's snapshot may be refused. Another peer is
+/// asked next.
+#[test]
+fn a_refused_snapshot_is_not_fetched_again() {
+    let mut repair = damaged(peer(3, &[1, 3]));
+    repair.rules.terms = |outline| Terms { has_loss: true, ..(RULES.terms)(outline) };
+    repair.state_min = Index(2);
+    let follower = Inventory { state: Index(2), ..peer(3, &[1, 2]) };
+    (0..ROUNDS_FOR_SNAPSHOT)
+        .for_each(|_| round(&mut repair, &[follower.clone(), follower.clone()]));
+    repair.on_piece(NodeId(2));
+    let base = Base { at: Index(2), epoch: 2.into(), members: None };
+    repair.on_snapshot(NodeId(2), SnapshotRef::in_memory(base.at, bytes::Bytes::new()), base);
+    repair.outbox.clear();
+    repair.begin_round(&[]);
+    let is_fetch = |message: &RepairMessage| matches!(message, RepairMessage::FetchSnapshot(_));
+    let asked = repair.outbox.iter().find(|(_, message)| is_fetch(message));
+    assert_eq!(asked.map(|(id, _)| *id), Some(NodeId(3)));
 }
