@@ -267,13 +267,15 @@ impl<S: Subject> World<S> {
 
     /// Returns the removed members that should have been notified of their removal, but still run.
     /// A member is exempt if the cluster has never had its attributes, or if it dials no current
-    /// voter.
+    /// voter that it can reach.
     pub(super) fn removed_but_running(&self) -> Vec<NodeId> {
         let voters = self.voters();
         let is_untold = |id: &NodeId| {
             let node = &self.nodes[id.0 as usize - 1];
             let is_known = node.has_published || node.joined == JoinMethod::AtFirst;
-            is_known && voters.iter().any(|voter| self.has_peer(*id, *voter))
+            let reaches =
+                |voter: &NodeId| self.has_peer(*id, *voter) && !self.is_parted(*id, *voter);
+            is_known && voters.iter().any(reaches)
         };
         self.membership.removed.iter().copied().filter(is_untold).collect()
     }
