@@ -107,9 +107,10 @@ impl<S: Subject> World<S> {
             core.as_ref().map_or(Recovery::NotTried, |core| self.run_liveness_phase(core));
         self.judge_scrubs();
         let mut judged = None;
-        // Under proof of work any decision may be undone, so no read is wrong. The comparison of
-        // the idle replicas has checked the writes.
-        let judges = self.plan.finality() != Finality::Probable;
+        // Where decisions are undone, reads differ without a write between them: always under proof
+        // of work, and after a failover that has lost writes. The comparison of the idle replicas
+        // has checked the writes.
+        let judges = self.plan.finality() != Finality::Probable && self.counts.revoked == 0;
         if self.violation.is_none() && judges {
             match self.subject.judge(
                 self.plan.family.name(),
