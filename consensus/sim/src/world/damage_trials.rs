@@ -24,8 +24,8 @@ use crate::trace::FaultDuration;
 
 const HEALS: &str = "a cluster with an intact copy of each value heals by itself";
 
-/// A cluster must heal within so many election timeouts after the last command of the trial. A repair
-/// takes one file after another, so a voter with more files of values gets one timeout for each.
+/// A cluster must heal within so many election timeouts after the last command of the trial, unless
+/// it has [many files](World::repair_elections).
 const HEALING_ELECTIONS_MAX: u32 = 2 * LIVENESS_ELECTIONS_MAX;
 /// The number of keys that the trial writes, and the size of each value.
 const KEYS: u64 = 36;
@@ -291,9 +291,7 @@ impl<S: Subject> World<S> {
         scrub_at: Time,
         obstacle: fn(&mut Self, NodeId) -> Option<&'static str>,
     ) -> Option<()> {
-        let file_counts =
-            self.voters().into_iter().map(|id| files(self.disk(id), "values-").len() as u32);
-        let elections = file_counts.fold(HEALING_ELECTIONS_MAX, u32::max);
+        let elections = self.repair_elections(HEALING_ELECTIONS_MAX);
         let mut end = self.now + self.plan.answer * elections;
         while self.violation.is_none() {
             self.run_timers(scrub_at);

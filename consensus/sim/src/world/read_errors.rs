@@ -226,7 +226,7 @@ impl<S: Subject> World<S> {
         let Some(effects) = self.own_files(id).map(|own| own.step(now, interval, &peers)) else {
             return;
         };
-        self.node(id).has_repair_news = true;
+        self.node(id).has_news = true;
         if self.disk(id).died_at().is_some() {
             self.disk_failed_with(id, "the power is off");
             return;
@@ -251,10 +251,18 @@ impl<S: Subject> World<S> {
         }
     }
 
+    /// The number of election timeouts that repairs may take. A repair takes one file after another,
+    /// so a voter with more than `usual` files of values gets one timeout for each.
+    pub(super) fn repair_elections(&self, usual: u32) -> u32 {
+        let file_counts =
+            self.voters().into_iter().map(|id| files(self.disk(id), "values-").len() as u32);
+        file_counts.fold(usual, u32::max)
+    }
+
     /// Checks that all values become readable again on the voters of `core`, the replicas that the
     /// liveness phase has healed.
     pub(super) fn judge_own_files(&mut self, core: &[NodeId]) {
-        let end = self.now + self.plan.answer * LIVENESS_ELECTIONS_MAX;
+        let end = self.now + self.plan.answer * self.repair_elections(LIVENESS_ELECTIONS_MAX);
         for id in core {
             while self.plan.faults.has(FaultKind::ReadError)
                 && self.violation.is_none()
