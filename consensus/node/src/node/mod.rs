@@ -262,6 +262,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
     /// damage in the old files, and lets their disk space be freed.
     pub fn rewrite_files(&mut self) {
         self.replica.want_snapshot();
+        self.is_flush_due = true;
         // A snapshot is named after its position, so the state must move on.
         self.submit_anywhere(M::State::encode(NodeCommand::Noop));
     }
@@ -309,7 +310,6 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         if self.replica.take_snapshot_damage() {
             self.rewrite_files();
             self.hand_over_after_damage(now);
-            self.is_flush_due = true;
         }
         self.settle_history(now);
         self.settle_witness(now);

@@ -39,8 +39,8 @@ impl<S: Subject> World<S> {
     /// Such a notification may be delayed, so any effect of the first flush is a violation.
     pub(super) fn flush_and_judge(&mut self, id: NodeId, mut expects_nothing: bool) {
         let now = self.now;
-        // A repair or a filling disk may cause a snapshot in any flush.
-        let has_news = std::mem::take(&mut self.node(id).has_news);
+        // A repair changes the state between flushes, which may release a snapshot in the next one.
+        let has_repair_news = std::mem::take(&mut self.node(id).has_repair_news);
         for flushes in 0.. {
             if flushes == ENDLESS_FLUSHES {
                 self.report_violation((
@@ -95,7 +95,7 @@ impl<S: Subject> World<S> {
             // The member gets the emptied buffers of the last flush, so their allocations are
             // reused.
             std::mem::swap(&mut self.effects, running.member.host_mut());
-            if expects_nothing && !has_news && self.effects.is_something() {
+            if expects_nothing && !has_repair_news && self.effects.is_something() {
                 let what = format!(
                     "{id:?} said that it did not wait for its disk, and acts upon its news"
                 );

@@ -450,7 +450,7 @@ impl<S: Subject> World<S> {
             kept: DurableLog::default(),
             harmed: false,
             is_decayed: false,
-            has_news: false,
+            has_repair_news: false,
             sectors_lost: 0,
             failing: false,
             joined,

@@ -346,7 +346,6 @@ impl<S: Subject> World<S> {
                     format!("its disk is full for {lasts:.1?}")
                 });
                 let node = self.node(id);
-                node.has_news = true;
                 node.disk.set_capacity(node.disk.used());
                 self.schedule_heal(lasts, Heal::Room(id));
             }
@@ -356,7 +355,6 @@ impl<S: Subject> World<S> {
                     let volume = if is_log_apart { "data volume" } else { "disk" };
                     format!("its {volume} has {free} free bytes for {lasts:.1?}")
                 });
-                self.node(id).has_news = true;
                 let disk = &self.node(id).disk;
                 if is_log_apart {
                     disk.limit_data_volume(free)

@@ -36,8 +36,8 @@ pub(crate) struct SimMachine<S: Subject> {
     pub(crate) harmed: bool,
     /// Whether the disk has injected damage that the member must repair, and has not repaired yet.
     pub(crate) is_decayed: bool,
-    /// Whether a repair of values has taken a step, or the disk has filled, since the last flush.
-    pub(crate) has_news: bool,
+    /// Whether a step of the repair of values has run since the last flush.
+    pub(crate) has_repair_news: bool,
     /// The number of sectors that corruption has destroyed. It bounds how many synced records can
     /// vanish undetected: see `World::judge_missing_records`.
     pub(crate) sectors_lost: usize,

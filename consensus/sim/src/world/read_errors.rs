@@ -226,7 +226,7 @@ impl<S: Subject> World<S> {
         let Some(effects) = self.own_files(id).map(|own| own.step(now, interval, &peers)) else {
             return;
         };
-        self.node(id).has_news = true;
+        self.node(id).has_repair_news = true;
         if self.disk(id).died_at().is_some() {
             self.disk_failed_with(id, "the power is off");
             return;
