@@ -109,11 +109,12 @@ impl Browser {
     }
 
     /// Clicks with the mouse on the middle of what a selector finds; with `text`, the first that
-    /// has this text.
+    /// has this text. A link that wraps is clicked in its first line, because its middle lies
+    /// between the lines.
     pub(crate) fn click(&mut self, selector: &str, text: &str) {
         let find = format!(
             "(() => {{ const it = [...document.querySelectorAll({selector:?})].find((it) => it.textContent.trim().startsWith({text:?})); \
-             if (!it) return null; it.scrollIntoView({{block: 'center'}}); const edge = it.getBoundingClientRect(); \
+             if (!it) return null; it.scrollIntoView({{block: 'center'}}); const edge = it.getClientRects()[0]; \
              return [edge.left + edge.width / 2, edge.top + edge.height / 2]; }})()"
         );
         let place = self.eval(&find);
