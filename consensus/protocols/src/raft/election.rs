@@ -259,9 +259,15 @@ impl Raft {
         self.election_due = self.election_due.min(soon - slack);
     }
 
-    /// Whether the leader was reported as lost, and this election cannot be won with the reachable
-    /// voters. The election is then repeated soon.
+    /// Whether the leader was reported as lost, and after a refusal this election cannot be won
+    /// with the reachable voters. The election is then repeated soon.
     fn is_split_after_hint(&self, tally: &Tally) -> bool {
+        // Without a refusal, too few voters are reachable, and another attempt would end the same
+        // way. Without pre-votes, each attempt would raise the term and queue a write.
+        let was_refused = tally.values().any(|granted| !granted);
+        if !was_refused {
+            return false;
+        }
         let vote = |node| match tally.get(&node) {
             Some(&granted) => Some(granted),
             None if self.suspicions.rules_out(node) => Some(false),

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_core::{
-    Command, CommandId, Config, Index, Input, Lsn, Members, NodeId, Output, Protocol, Recovered,
-    SendCondition, SnapshotRef, Time,
+    Command, CommandId, Config, Hint, Index, Input, Lsn, Members, NodeId, Output, Protocol,
+    Recovered, SendCondition, SnapshotRef, Time,
 };
 use synod_protocols::raft::{Body, Entry, Message, Options, Position, Purpose, Raft, Record, Term};
 
@@ -159,6 +159,25 @@ fn an_old_heartbeat_confirms_nothing_in_a_new_term() {
     bench.hear(2, heartbeat(1, 38));
     let said: Vec<Message> = bench.said().into_iter().map(|(message, _)| message).collect();
     assert_eq!(said, [Message::Appended { term: Term(4), matched: Index(0) }]);
+}
+
+/// Without pre-votes, each election queues a write. A candidate that reaches nobody therefore waits
+/// for its election timeout, also after it has lost its leader.
+#[test]
+fn an_election_without_reachable_voters_is_not_repeated_early() {
+    let mut options = options();
+    options.pre_vote = false;
+    let mut bench = Bench::with(options, Recovered::default());
+    bench.hear(2, append(1, at(0, 0), Vec::new()));
+    bench.step(Input::Durable(bench.out.written()));
+    bench.step(Input::Hint(Hint::Unreachable(NodeId(3))));
+    bench.step(Input::Hint(Hint::LeaderLost { leader: NodeId(2), term: 1 }));
+    bench.step(Input::Hint(Hint::Campaign { term: 1 }));
+    assert_eq!(bench.raft.status().term, 2);
+
+    bench.now = bench.now + Duration::from_millis(50);
+    bench.step(Input::Timeout);
+    assert_eq!(bench.raft.status().term, 2);
 }
 
 /// A candidate is elected only once its own vote is durable, even if the others have answered
