@@ -262,7 +262,12 @@ fn leadership_follows_the_priority() {
             cluster.members[preferred].kill();
             put(&cluster, (preferred + 1) % 3, key);
             cluster.revive(preferred);
-            until("the preferred member is the leader", || cluster.leader() == Some(preferred));
+            until("the preferred member is the leader", || {
+                // Only writes measure a disk. Without them, slow syncs during the member's start
+                // would count against it for ever.
+                put(&cluster, preferred, "measured");
+                cluster.leader() == Some(preferred)
+            });
             holds(&cluster, preferred, key);
         }
     });
