@@ -32,6 +32,11 @@ fn is_whole(cluster: &Cluster) {
     for member in 0..cluster.members.len() {
         put(cluster, member, "after");
         holds(cluster, member, "before");
+        // A new member may take a write before its log tells it that it is a learner. Now it has
+        // caught up, and refuses the list until it is promoted.
+        until("the member votes", || {
+            call(cluster, member, "list", &json!({ "linearizable": true })).is_ok()
+        });
     }
     assert_eq!(list(cluster, 0).len(), cluster.members.len());
     cluster.hash(eventually("a write", || cluster.members[0].client().put("last", "x").ok()));
