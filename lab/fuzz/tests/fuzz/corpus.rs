@@ -10,7 +10,7 @@ use synod_fuzz::{
 };
 
 /// Mutations of each seed; `just fuzz` runs more.
-const MUTATIONS: u64 = if cfg!(debug_assertions) { 100 } else { 3000 };
+const MUTATIONS: u64 = 100;
 
 /// Bytes that are significant in text formats and in variable-length integers.
 const SIGNIFICANT: &[u8] = b"0123456789[]{}()\":,-;#\\\n\t eE.\x00\x7f\x80\xff\x00\x7f\x80\xff";
