@@ -265,6 +265,7 @@ impl Raft {
         // Without a refusal, too few voters are reachable, and another attempt would end the same
         // way. Without pre-votes, each attempt would raise the term and queue a write.
         let was_refused = tally.values().any(|granted| !granted);
+        mutant!(self, RepeatsHopelessElection => let was_refused = true);
         if !was_refused {
             return false;
         }

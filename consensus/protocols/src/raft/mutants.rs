@@ -87,6 +87,9 @@ synod_core::mutants! {
     /// On slow disks, postpones its campaign at every pre-vote of a rival, also if that rival hears
     /// no answer and can never win.
     GivesWayForever,
+    /// After its leader's loss, a candidate that reaches no quorum raises its term with every
+    /// heartbeat.
+    RepeatsHopelessElection,
 }
 
 has_mutants!(Raft);

@@ -86,6 +86,7 @@ fn raft() {
         "sends-snapshot-without-members",
         "keeps-slow-timeout",
         "gives-way-forever",
+        "repeats-hopeless-election",
     ]);
 }
 

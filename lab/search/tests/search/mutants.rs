@@ -69,6 +69,7 @@ const RAFT: &[(&str, Reach)] = &[
     ("longer-log-waits", LIVENESS),
     ("keeps-slow-timeout", LIVENESS),
     ("gives-way-forever", LIVENESS),
+    ("repeats-hopeless-election", LIVENESS),
 ];
 
 const MULTIPAXOS: &[(&str, Reach)] = &[

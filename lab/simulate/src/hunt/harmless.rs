@@ -16,6 +16,9 @@ pub(super) fn reason(mutant: Mutant) -> Option<&'static str> {
         ("raft", "keeps-slow-timeout" | "gives-way-forever") => {
             "Liveness only. An election starts later, and no safety rule needs an election to start in time."
         }
+        ("raft", "repeats-hopeless-election") => {
+            "Liveness only. Elections start more often, and any replica may start one at any time."
+        }
         ("multipaxos", "forgets-snapshot-need") => {
             "Liveness only. A snapshot is sent later or not at all, as if the network had delayed or lost it."
         }
