@@ -50,10 +50,14 @@ macro_rules! stories {
             }
 
             /// With all faults, no property is violated, and every healed core
-            /// decides again.
+            /// decides again. `tests/loop` waits for this test, so it uses two threads.
             #[test]
             fn all_faults() {
-                super::sweep(simulator(), "all", 0..crate::seeds(100), 15);
+                let end = crate::seeds(100);
+                std::thread::scope(|scope| {
+                    scope.spawn(|| super::sweep(simulator(), "all", 0..end / 2, 15));
+                    super::sweep(simulator(), "all", end / 2..end, 15);
+                });
             }
 
             /// All machines lose power at once, repeatedly, with every kind of loss: nothing
