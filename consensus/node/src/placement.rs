@@ -168,11 +168,11 @@ fn better_leader(view: &View, liveness: &Liveness) -> Option<(NodeId, &'static s
 
 /// Why the sender of `theirs` would be a better leader than this member, if it would.
 fn advantage(view: &View, own: &Beat, theirs: &Beat) -> Option<&'static str> {
-    let slow = view.settings.heartbeat / 2;
-    let has_much_faster_disk = own.sync_time > slow.max(theirs.sync_time.saturating_mul(4));
+    let fast = view.settings.fast_sync_max();
+    let has_much_faster_disk = own.sync_time > (fast * 2).max(theirs.sync_time.saturating_mul(4));
     // These margins are half as wide as the margins above, so that a small change does not move
     // leadership back.
-    let has_slower_disk = theirs.sync_time > (slow / 2).max(own.sync_time * 2);
+    let has_slower_disk = theirs.sync_time > fast.max(own.sync_time * 2);
     let has_spare_voter = view.quorum().is_exceeded_by(|id| !own.unreachable.contains(&id));
 
     if has_slower_disk || reach(view, theirs) < reach(view, own) {

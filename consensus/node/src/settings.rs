@@ -114,6 +114,12 @@ impl Settings {
         }
     }
 
+    /// The longest sync that never keeps a member from becoming the leader.
+    #[must_use]
+    pub fn fast_sync_max(&self) -> Duration {
+        self.heartbeat / 4
+    }
+
     /// How long the disk may complete no write before it counts as stalled.
     pub(crate) fn stall_after(&self) -> Duration {
         self.election_timeout * 2

@@ -79,6 +79,15 @@ pub trait Disk: Send + Sync {
         None
     }
 
+    /// Writes and syncs a few bytes on the log's volume, so that the caller can time it. Nothing
+    /// that is stored changes.
+    ///
+    /// # Errors
+    /// If the write or the sync fails, or this disk has no such probe.
+    fn probe(&self) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Makes every creation, rename and removal so far durable.
     ///
     /// # Errors

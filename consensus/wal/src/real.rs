@@ -1,7 +1,7 @@
 //! A directory of the operating system, locked while it is in use.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -204,7 +204,7 @@ fn is_segment(name: &str) -> bool {
 fn lock(folder: &Path, shown: &str) -> Result<File, LogError> {
     let path = folder.join(LOCK_NAME);
     let failed = |error| LogError::io("locking", path.display().to_string(), error);
-    let mut file = OpenOptions::new()
+    let file = OpenOptions::new()
         .read(true)
         .write(true)
         .create(true)
@@ -218,8 +218,12 @@ fn lock(folder: &Path, shown: &str) -> Result<File, LogError> {
         Err(TryLockError::WouldBlock) => return Err(in_use(&file, shown)),
         Err(TryLockError::Error(error)) => return Err(failed(error)),
     }
-    file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id())).map_err(failed)?;
+    file.set_len(0).and_then(|()| write_process_id(&file)).map_err(failed)?;
     Ok(file)
+}
+
+fn write_process_id(lock: &File) -> io::Result<()> {
+    lock.write_all_at(format!("{}\n", std::process::id()).as_bytes(), 0)
 }
 
 /// The error for a locked directory, with the process ID from the lock file if it has one.
@@ -332,6 +336,14 @@ impl Disk for RealDisk {
             total: found.f_blocks.saturating_mul(found.f_frsize),
             holds_log: home.handle.metadata().ok()?.dev() == log.handle.metadata().ok()?.dev(),
         })
+    }
+
+    /// Writes the lock file again, because a sync without a write may not reach the disk.
+    fn probe(&self) -> io::Result<()> {
+        self.check_writable()?;
+        let log = self.log.as_deref().unwrap_or(self);
+        let lock = log.lock.as_ref().expect("a writer holds the lock");
+        write_process_id(lock).and_then(|()| lock.sync_data())
     }
 
     fn sync_dir(&self) -> io::Result<()> {

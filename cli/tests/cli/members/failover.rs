@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use super::{LEADER_BASED, for_each_protocol, holds, put};
 use crate::common::load::StopOnDrop;
 use crate::common::{
-    CallError, Cluster, Member, SLOW_HEARTBEAT, SYNOD, base64, ended, number, until,
+    CallError, Cluster, Member, SLOW_HEARTBEAT, SYNOD, base64, ended, installed_or_skip, number,
+    until,
 };
 
 /// Waits until a follower of an idle leader has had a heartbeat: nothing else makes this count grow
@@ -262,15 +263,32 @@ fn leadership_follows_the_priority() {
             cluster.members[preferred].kill();
             put(&cluster, (preferred + 1) % 3, key);
             cluster.revive(preferred);
-            until("the preferred member is the leader", || {
-                // Only writes measure a disk. Without them, slow syncs during the member's start
-                // would count against it for ever.
-                put(&cluster, preferred, "measured");
-                cluster.leader() == Some(preferred)
-            });
+            until("the preferred member is the leader", || cluster.leader() == Some(preferred));
             holds(&cluster, preferred, key);
         }
     });
+}
+
+/// The preferred member leads again when its disk has recovered, also in an idle cluster.
+#[test]
+fn a_recovered_disk_is_noticed_without_a_write() {
+    if !installed_or_skip("strace", "--version") {
+        return;
+    }
+    let cluster = Cluster::prepare(3, &[]);
+    cluster.members[0].add_flags(["--leader-priority=1".to_owned()]);
+    cluster.start_all();
+    until("the preferred member is the leader", || cluster.leader() == Some(0));
+
+    let slow = cluster.members[0].slow_disk(Duration::from_millis(150)).expect("strace attaches");
+    until("another member is the leader", || {
+        put(&cluster, 1, "slow");
+        cluster.leader().is_some_and(|leader| leader != 0)
+    });
+    // A write that is still on its way would measure the recovered disk.
+    thread::sleep(Duration::from_secs(1));
+    drop(slow);
+    until("the preferred member is the leader again", || cluster.leader() == Some(0));
 }
 
 #[test]

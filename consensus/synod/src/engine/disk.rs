@@ -19,7 +19,7 @@ use synod_node::workers::{
     Intake, LogHost, LogJob, LogProgress, LogWorker, SnapshotJob, SnapshotWorker, Step,
 };
 use synod_replica::Piece;
-use synod_wal::{LogError, OutlinedLog, Superseded};
+use synod_wal::{Disk, LogError, OutlinedLog, Superseded};
 
 use super::applied::{AppliedFile, AppliedProgress};
 use super::inbox::{Event, Inbox};
@@ -30,6 +30,8 @@ use super::queue::{Queue, WaitOutcome};
 const ROOM_RETRY: Duration = Duration::from_millis(100);
 /// After this idle time, the log writes the proof that its last batch was durable.
 const IDLE: Duration = Duration::from_millis(300);
+/// The shortest pause between two probes of an idle disk whose last syncs were slow.
+const PROBE_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// How long a node that has failed waits for its disk threads; then it reports its failure without
 /// them, and its data directory stays locked until they exit.
@@ -59,7 +61,7 @@ pub(crate) struct DiskThreads<R, F> {
 
 impl<R: Encode + Send + 'static, F: Frozen> DiskThreads<R, F> {
     /// Starts the threads of the member `name`. `dirs` are the directories whose size is reported
-    /// in the metrics.
+    /// in the metrics. An idle disk is probed until a sync takes at most `fast_sync_max`.
     ///
     /// # Errors
     /// If a thread cannot be started.
@@ -70,6 +72,7 @@ impl<R: Encode + Send + 'static, F: Frozen> DiskThreads<R, F> {
         applied: AppliedFile,
         inbox: Arc<Inbox<W>>,
         numbers: Arc<DiskNumbers>,
+        fast_sync_max: Duration,
     ) -> std::io::Result<Self> {
         let progress = applied.progress();
         let log_queue = Arc::new(Queue::default());
@@ -83,6 +86,7 @@ impl<R: Encode + Send + 'static, F: Frozen> DiskThreads<R, F> {
             numbers: numbers.clone(),
             started: Instant::now(),
             last_syncs: Default::default(),
+            fast_sync_max,
         };
         log_keeper.measure();
         let panicked = inbox.clone();
@@ -298,8 +302,9 @@ struct LogKeeper<F, W> {
     numbers: Arc<DiskNumbers>,
     /// When the current step began.
     started: Instant,
-    /// The durations of the last three batches with their syncs, oldest first.
+    /// The durations of the last three batches or probes with their syncs, oldest first.
     last_syncs: [Duration; 3],
+    fast_sync_max: Duration,
 }
 
 impl<F, W> LogKeeper<F, W> {
@@ -322,21 +327,28 @@ impl<F, W> LogKeeper<F, W> {
     ) -> Result<(), LogError> {
         let mut jobs = Vec::new();
         let mut timeout = None;
+        let mut is_marked = false;
         loop {
             self.applied.save();
             match queue.take(&mut jobs, timeout) {
                 WaitOutcome::Closed => return Ok(()),
                 WaitOutcome::Nudged => continue,
                 WaitOutcome::Idle if worker.is_idle() => {
-                    // No later batch proves that the last one was durable, so a mark does. One mark
-                    // is enough until the next write.
-                    self.measure();
-                    worker.mark(self)?;
-                    timeout = None;
+                    if is_marked {
+                        self.probe(&*worker.log().disk());
+                    } else {
+                        // No later batch proves that the last one was durable, so a mark does. One
+                        // mark is enough until the next write.
+                        self.measure();
+                        worker.mark(self)?;
+                        is_marked = true;
+                    }
+                    timeout = self.next_probe();
                     continue;
                 }
                 WaitOutcome::Work | WaitOutcome::Idle => worker.queue(&mut jobs),
             }
+            is_marked = false;
             let mut has_room = true;
             while !worker.is_idle() {
                 self.started = Instant::now();
@@ -367,6 +379,33 @@ impl<F, W> LogKeeper<F, W> {
                 // Only collect new jobs, and retry the write.
                 Some(Duration::ZERO)
             };
+        }
+    }
+
+    /// The shortest of the last syncs.
+    fn sync_time(&self) -> Duration {
+        self.last_syncs.into_iter().min().unwrap_or_default()
+    }
+
+    fn note_sync(&mut self, took: Duration) {
+        let [_, second, third] = self.last_syncs;
+        self.last_syncs = [second, third, took];
+        self.numbers.sync_micros.store(self.sync_time().as_micros() as u64, Ordering::Relaxed);
+    }
+
+    /// The pause before an idle disk is probed; `None` if it is fast. Without probes, a slow moment
+    /// would keep this member from leading until the next write.
+    fn next_probe(&self) -> Option<Duration> {
+        let sync_time = self.sync_time();
+        // As after a mark, the next write may have to wait for the probe.
+        (sync_time > self.fast_sync_max).then(|| PROBE_INTERVAL_MIN.max(sync_time * 10))
+    }
+
+    fn probe(&mut self, disk: &dyn Disk) {
+        let started = Instant::now();
+        // A failure says nothing about the speed. If it lasts, the log's next write reports it.
+        if disk.probe().is_ok() {
+            self.note_sync(started.elapsed());
         }
     }
 
@@ -411,12 +450,8 @@ impl<F, W> LogHost for LogKeeper<F, W> {
     fn progress(&mut self, progress: LogProgress) {
         let LogProgress::Batch(_) = progress else { return };
         let took = self.started.elapsed();
-        let [_, second, third] = self.last_syncs;
         self.numbers.log_sync.observe(took);
-        self.last_syncs = [second, third, took];
-        self.numbers
-            .sync_micros
-            .store(took.min(second).min(third).as_micros() as u64, Ordering::Relaxed);
+        self.note_sync(took);
     }
 }
 

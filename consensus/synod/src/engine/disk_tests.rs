@@ -56,6 +56,7 @@ fn start(disk: &Arc<SimDisk>) -> (DiskThreads<u64, Text>, Arc<Inbox<()>>) {
         applied,
         inbox.clone(),
         Arc::default(),
+        std::time::Duration::MAX,
     );
     (threads.expect("threads"), inbox)
 }

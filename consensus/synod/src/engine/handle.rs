@@ -83,9 +83,16 @@ impl<W: Send + 'static> Engine<W> {
         let numbers = self.0.disk.clone();
         let files = parts.log.disk();
         let log = synod_wal::OutlinedLog::new(protocol, parts.log, &found.records);
-        let disk =
-            DiskThreads::start(&parts.name, parts.directories, log, parts.applied, inbox, numbers)
-                .map_err(Error::Thread)?;
+        let disk = DiskThreads::start(
+            &parts.name,
+            parts.directories,
+            log,
+            parts.applied,
+            inbox,
+            numbers,
+            settings.fast_sync_max(),
+        )
+        .map_err(Error::Thread)?;
         found.snapshot = found.snapshot.map(|snapshot| disk.lend(snapshot));
         let host = EngineHost {
             transport,

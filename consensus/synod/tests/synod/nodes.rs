@@ -134,12 +134,7 @@ async fn a_new_member_gets_the_state_and_the_sessions() {
         .await
         .unwrap();
     until(async || nodes[1].promote(4).await.is_ok()).await;
-    until(async || {
-        // Only writes measure the new node's disk, which must be no slower than the leader's.
-        _ = new.propose_once(id(2), Command::Push(2)).await;
-        new.status().leader == Some(4)
-    })
-    .await;
+    until(async || new.status().leader == Some(4)).await;
     until(async || new.remove(1).await.is_ok()).await;
     assert!(nodes[0].stopped().await.unwrap_err().to_string().contains("removed"));
     let members: Vec<_> =

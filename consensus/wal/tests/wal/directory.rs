@@ -353,3 +353,18 @@ fn streamed_writes_are_whole() {
         assert!(fs::read(place.path().join("file")).expect("it was written") == expected);
     }
 }
+
+/// A probe must measure the disk that has the log.
+#[test]
+fn a_probe_writes_to_the_directory_of_the_log() {
+    let temporary = tempfile::tempdir().expect("a place for files");
+    let [state, log] = ["state", "log"].map(|name| temporary.path().join(name));
+    let disk = RealDisk::open(&state).and_then(|disk| disk.with_log_in(&log)).expect("opened");
+    let locks = [state, log].map(|folder| folder.join("lock"));
+    for lock in &locks {
+        fs::write(lock, "").expect("emptied");
+    }
+    disk.probe().expect("probed");
+    let contents = locks.map(|lock| fs::read_to_string(lock).expect("read"));
+    assert_eq!(contents, [String::new(), format!("{}\n", std::process::id())]);
+}
