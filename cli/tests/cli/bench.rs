@@ -349,6 +349,8 @@ fn a_load_leaves_a_history() {
         "--connections=3",
         "--streams=2",
         "--seconds=3600",
+        // A load that is interrupted during its warm-up has no result, and fails.
+        "--warmup=0",
         "--json",
     ];
     let load = started(&[&few[..], &record[..]].concat());
