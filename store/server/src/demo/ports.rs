@@ -4,12 +4,13 @@
 //! data directory. All other ports may change between runs.
 
 use std::fs;
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 use synod_ctl::demo_link::socket_path;
-use tokio::net::UnixListener;
+use tokio::net::{TcpSocket, UnixListener};
 
 /// etcd's default client port. The commands use it when they are given no endpoint.
 pub(super) const USUAL_CLIENT_PORT: u16 = 2379;
@@ -38,6 +39,8 @@ pub(super) struct Ports {
     pub(super) proxy: u16,
     /// Whether the demo wanted [`USUAL_CLIENT_PORT`], and another program has it.
     pub(super) is_usual_port_taken: bool,
+    /// Keeps the system from offering the port of a stopped member to another program.
+    _reservations: Arc<[TcpSocket]>,
 }
 
 impl Ports {
@@ -53,8 +56,20 @@ impl Ports {
             behind_relays: finder.find_many(&[], count)?,
             clients,
             peers,
+            _reservations: finder.held.into_iter().filter_map(reserve).collect(),
         })
     }
+}
+
+/// Replaces a listener by a socket that is only bound. Linux lets a server listen at such a port,
+/// but gives it to nobody who asks for any port. Other systems would keep the server out too.
+fn reserve(listener: TcpListener) -> Option<TcpSocket> {
+    let port = listener.local_addr().ok()?.port();
+    let socket = TcpSocket::new_v4().ok().filter(|_| cfg!(target_os = "linux"))?;
+    socket.set_reuseaddr(true).ok()?;
+    drop(listener);
+    socket.bind((Ipv4Addr::LOCALHOST, port).into()).ok()?;
+    Some(socket)
 }
 
 /// The URL of a port of the demo.
@@ -184,5 +199,18 @@ mod tests {
         assert_eq!(stored, first.peers);
         let error = Ports::choose(directory.path(), 3, true).unwrap_err();
         assert!(error.to_string().contains("--members=15"), "{error}");
+    }
+
+    /// A port stays taken while its member is stopped, and the member can listen there again.
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn ports_stay_reserved() {
+        let directory = tempfile::tempdir().unwrap();
+        let ports = Ports::choose(directory.path(), 3, true).unwrap();
+        for port in [&ports.clients, &ports.behind_relays].into_iter().flatten() {
+            let address = (Ipv4Addr::LOCALHOST, *port).into();
+            assert!(TcpSocket::new_v4().unwrap().bind(address).is_err());
+            TcpListener::bind(address).unwrap();
+        }
     }
 }
