@@ -4,7 +4,7 @@
 //! data directory. All other ports may change between runs.
 
 use std::fs;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -64,11 +64,14 @@ impl Ports {
 /// Replaces a listener by a socket that is only bound. Linux lets a server listen at such a port,
 /// but gives it to nobody who asks for any port. Other systems would keep the server out too.
 fn reserve(listener: TcpListener) -> Option<TcpSocket> {
-    let port = listener.local_addr().ok()?.port();
-    let socket = TcpSocket::new_v4().ok().filter(|_| cfg!(target_os = "linux"))?;
+    if !cfg!(target_os = "linux") {
+        return None;
+    }
+    let address = listener.local_addr().ok()?;
+    let socket = TcpSocket::new_v4().ok()?;
     socket.set_reuseaddr(true).ok()?;
     drop(listener);
-    socket.bind((Ipv4Addr::LOCALHOST, port).into()).ok()?;
+    socket.bind(address).ok()?;
     Some(socket)
 }
 
@@ -208,7 +211,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let ports = Ports::choose(directory.path(), 3, true).unwrap();
         for port in [&ports.clients, &ports.behind_relays].into_iter().flatten() {
-            let address = (Ipv4Addr::LOCALHOST, *port).into();
+            let address = ([127, 0, 0, 1], *port).into();
             assert!(TcpSocket::new_v4().unwrap().bind(address).is_err());
             TcpListener::bind(address).unwrap();
         }
