@@ -68,6 +68,7 @@ impl<'a> Run<'a> {
         let logs = directory.to_owned();
         let store = tokio::task::spawn_blocking(move || Store::start(&advertised, &logs)).await??;
         store.add_own_user().await?;
+        store.await_client_urls().await?;
 
         let recorder = Recorder::create(directory, args.policy()?)?;
         let relay = Arc::new(Relay::new(store.cluster.endpoints(), store.program_member, recorder));

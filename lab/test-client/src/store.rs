@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use parking_lot::Mutex;
@@ -62,6 +62,26 @@ impl Store {
             healthy_member: leader,
             credentials: Mutex::default(),
         })
+    }
+
+    /// Waits until every member lists the client URLs of all. A member is healthy before it has
+    /// published them, and a program that discovers the members would miss it.
+    pub(crate) async fn await_client_urls(&self) -> Result<()> {
+        let request = pb::MemberListRequest { linearizable: false };
+        let deadline = Instant::now() + WAIT_MAX;
+        for member in 0..self.cluster.size() {
+            loop {
+                let list: pb::MemberListResponse =
+                    self.call(member, Method::MemberList, &request).await?;
+                if list.members.iter().all(|listed| !listed.client_urls.is_empty()) {
+                    break;
+                }
+                ensure!(!synod_rig::interrupted(), "interrupted");
+                ensure!(Instant::now() < deadline, "a member has not published its client URLs");
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        }
+        Ok(())
     }
 
     /// Adds the test's user, while that needs no permission.
