@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 
 use super::{Process, SYNOD, ended, free_ports, quiet, until};
 
@@ -12,6 +12,20 @@ pub(crate) struct Shell {
     pub(crate) server: Option<Process>,
     pub(crate) endpoints: String,
     pub(crate) directory: TempDir,
+    demo_log: Option<DemoLog>,
+}
+
+/// The warnings of a demo's members. A failed test prints them, because its commands alone do not
+/// tell a stalled disk from a stalled protocol.
+struct DemoLog(NamedTempFile);
+
+impl Drop for DemoLog {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let log = std::fs::read_to_string(&self.0).unwrap_or_default();
+            eprintln!("the log of the demo:\n{log}");
+        }
+    }
 }
 
 impl Shell {
@@ -20,6 +34,7 @@ impl Shell {
             server: None,
             endpoints: String::new(),
             directory: tempfile::tempdir().expect("a directory"),
+            demo_log: None,
         }
     }
 
@@ -72,7 +87,11 @@ impl Shell {
     /// Replaces the cluster by a demo, and returns the lines of its greeting.
     pub(crate) fn demo(&mut self, line: &str) -> Vec<String> {
         self.server = None;
-        let mut demo = Process::piped(&mut self.command(&format!("exec {line}")));
+        let log = NamedTempFile::new().expect("a file");
+        let mut command = self.command(&format!("exec {line}"));
+        command.env("SYNOD_LOG", "warn").stderr(log.reopen().expect("the log"));
+        self.demo_log = Some(DemoLog(log));
+        let mut demo = Process::piped(&mut command);
         let greeting: Vec<String> = std::iter::repeat_with(|| demo.line())
             .take_while(|line| !line.starts_with("Ctrl-C stops"))
             .collect();
