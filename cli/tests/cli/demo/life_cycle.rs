@@ -36,7 +36,8 @@ fn lose_stops_the_last_member() {
 /// Even with a member cut off and a watch open, nothing is logged.
 #[test]
 fn ctrl_c_is_quiet() {
-    let (mut shell, _) = demo("2>errors");
+    let mut shell = Shell::new();
+    shell.demo("env -u SYNOD_LOG synod demo --any-ports 2>errors");
     shell.run("synod demo cut m2");
     let _watch = Process::start(shell.command("exec synod watch seat").stderr(Stdio::null()));
     let mut process = shell.server.take().unwrap();
