@@ -13,7 +13,7 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
 # All that members and commands get: no proxy, and none of the user's credentials or settings.
@@ -22,7 +22,6 @@ ENVIRONMENT = {name: os.environ[name] for name in ("PATH", "TMPDIR") if name in 
 SLOW_FACTOR = 5
 
 Json = dict[str, Any]
-T = TypeVar("T")
 
 
 class CallError(Exception):
@@ -33,7 +32,7 @@ def encode(data: bytes | str) -> str:
     return base64.b64encode(data.encode() if isinstance(data, str) else data).decode()
 
 
-def until(what: str, attempt: Callable[[], T]) -> T:
+def until[T](what: str, attempt: Callable[[], T]) -> T:
     """Repeats an attempt until its result is true, and returns that. A failed call is repeated too."""
     deadline = time.monotonic() + 90
     cause = ""
@@ -105,12 +104,12 @@ class Cluster:
             sys.exit(f"synod-rig: {name}: {answer['error']}")
         return answer
 
-    def add(self) -> "Member":
+    def add(self) -> Member:
         """Prepares one more member. The caller announces it to the cluster, and starts it."""
         self.members.append(Member(self, len(self.members), **self.command("add")))
         return self.members[-1]
 
-    def run(self, program: str, *arguments: str, member: "Member | None" = None) -> str:
+    def run(self, program: str, *arguments: str, member: Member | None = None) -> str:
         """Runs a program that must succeed. In the slow profile it runs on the member's machine, or else far from all members."""
         result = self.command("run", program=program, arguments=arguments, member=member.number if member else None)
         if result["status"] != 0:
@@ -120,7 +119,7 @@ class Cluster:
     def await_ready(self) -> None:
         self.command("ready")
 
-    def leader(self) -> "Member":
+    def leader(self) -> Member:
         return self.members[int(self.command("leader")["member"])]
 
     def kill(self) -> None:
@@ -177,7 +176,7 @@ class Member:
     def call(self, path: str, body: Json | None = None, token: str = "", timeout: float = 60) -> Json:
         return dict(json.loads(request(self.port, "POST", f"/v3/{path}", json.dumps(body or {}), token, timeout, self.cluster.tls)))
 
-    def listed(self, other: "Member") -> Json | None:
+    def listed(self, other: Member) -> Json | None:
         """The entry of this member's list that has the other's peer URL."""
         entries = self.call("cluster/member/list", {"linearizable": True})["members"]
         return next((entry for entry in entries if other.peer_url in entry.get("peerURLs", [])), None)

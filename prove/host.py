@@ -13,7 +13,7 @@ class Ticks:
     total: int
     stolen: int
 
-    def stolen_percent_since(self, earlier: "Ticks") -> float | None:
+    def stolen_percent_since(self, earlier: Ticks) -> float | None:
         total = self.total - earlier.total
         return round(100 * (self.stolen - earlier.stolen) / total, 1) if total > 0 else None
 

@@ -15,23 +15,30 @@ jobs:
     timeout-minutes: 150
     # .ci/run installs Debian's packages, and its tests create namespaces, mount a tmpfs, call pidfd_getfd and listen on ::1.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init --privileged --shm-size 1g --sysctl net.ipv6.conf.all.disable_ipv6=0
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
         with:
-          go-version: stable
+          go-version-file: bench/go.mod
           cache: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - uses: taiki-e/install-action@v2
         with:
           tool: cargo-deny
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      # Debian's compiler is too old for the tests' C23.
+      - run: micromamba create -y -q -p /opt/gcc -c conda-forge gcc=16 && echo /opt/gcc/bin >>"$GITHUB_PATH"
       # The checkout belongs to another user than the container's.
       - run: git config --global --add safe.directory "$PWD"
-      - run: rustup target add aarch64-apple-darwin
       - uses: Swatinem/rust-cache@v2
         with:
           cache-on-failure: true

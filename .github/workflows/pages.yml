@@ -15,14 +15,13 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init --shm-size 1g
     env:
       SYNOD_NO_SKIP: "1"
     steps:
       - uses: actions/checkout@v4
       - run: apt-get update -qq && apt-get install -y -qq --no-install-recommends chromium
-      - run: rustup target add wasm32-unknown-unknown
       - run: cargo test --locked --workspace --test cli play::the_static -- --ignored --nocapture
       - run: lab/play/site target/debug/synod target/site
       - uses: actions/upload-pages-artifact@v3

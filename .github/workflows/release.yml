@@ -17,7 +17,7 @@ defaults:
     shell: bash
 
 env:
-  RUST: "1.95"
+  RUST: "1.100"
   REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
   REGISTRY: ${{ vars.IMAGE_REGISTRY }}
 

@@ -37,7 +37,7 @@ class Wait:
         self.deadline = time.monotonic() + seconds
         self.until = until
 
-    def __await__(self) -> Generator["Wait", None, None]:
+    def __await__(self) -> Generator[Wait]:
         yield self
 
 

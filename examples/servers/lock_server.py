@@ -19,7 +19,7 @@ class Handler(socketserver.StreamRequestHandler):
     """Serves one client, whose commands are lines: acquire, release, get, and put followed by a value."""
 
     change = threading.Condition()
-    holder: "Handler | None" = None
+    holder: Handler | None = None
     expiry = 0.0
     value = ""
 

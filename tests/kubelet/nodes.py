@@ -11,13 +11,11 @@ import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 HERE = Path(__file__).resolve().parent
 HIERARCHIES = ["cpu", "cpuacct", "cpuset", "memory", "devices", "freezer", "blkio", "pids", "systemd"]
 COMMAND_SECONDS_MAX = 600
 DIES_WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"]
-T = TypeVar("T")
 
 
 class Failure(Exception):
@@ -29,7 +27,7 @@ def require(holds: object, reason: str) -> None:
         raise Failure(reason)
 
 
-def until(what: str, probe: Callable[[], T | None], seconds: float = 300, pause: float = 2) -> T:
+def until[T](what: str, probe: Callable[[], T | None], seconds: float = 300, pause: float = 2) -> T:
     """Repeats the probe until it neither fails nor returns a false value."""
     deadline = time.monotonic() + seconds
     while True:
@@ -100,7 +98,7 @@ class Lab:
     def on_switch(self, script: str) -> None:
         subprocess.run(["nsenter", "--target", str(self.switch.pid), "--net", "sh", "-c", script], check=True)
 
-    def add(self, name: str, number: int) -> "Node":
+    def add(self, name: str, number: int) -> Node:
         node = Node(self, name, number)
         self.nodes.append(node)
         node.boot()
@@ -184,7 +182,7 @@ class Node:
         enter = ["nsenter", "--target", str(self.init_pid), "--mount", "--net", "--pid", "--uts", "--ipc"]
         return [*enter, "bash", "-euo", "pipefail", "-c", f"cd /var/home\n{script}"]
 
-    def start(self, script: str) -> "Job":
+    def start(self, script: str) -> Job:
         return Job(self, script)
 
     def run(self, script: str, stdin: str = "") -> str:

@@ -126,8 +126,7 @@ impl<'ast> Visit<'ast> for Reader {
                 self.source = source;
             }
             Item::Impl(item) => {
-                let implemented =
-                    item.trait_.as_ref().and_then(|(_, path, _)| path.segments.last());
+                let implemented = item.trait_.as_ref().and_then(|(path, _)| path.segments.last());
                 if implemented.is_some_and(|it| it.ident == "Default")
                     && let syn::Type::Path(of) = &*item.self_ty
                 {

@@ -33,7 +33,7 @@ fn row<T: Serialize + DeserializeOwned>(name: &str, value: &T) {
         assert!((0..REPETITIONS).all(|_| black_box(work()).is_some()));
         (began.elapsed() / REPETITIONS).as_nanos()
     };
-    let postcard = || postcard::to_stdvec(black_box(value)).unwrap_or_default();
+    let postcard = || postcard::to_vec(black_box(value)).unwrap_or_default();
     // A command has no prefix; the unit itself is one byte.
     let bytes = synod::encode(value).len() - (synod::encode(&()).len() - 1);
     let named = time(&|| synod::decode(&synod::encode(black_box(value))).ok());

@@ -381,9 +381,8 @@ impl AuditedSnapshot {
     fn read(source: &SnapshotRef) -> io::Result<AuditedSnapshot> {
         let numbers = |offset: u64, count: usize| -> io::Result<Vec<u64>> {
             let bytes = source.read(offset, count * 8)?;
-            let parts = bytes.chunks_exact(8);
-            let numbers: Vec<u64> =
-                parts.map(|part| u64::from_le_bytes(part.try_into().unwrap_or_default())).collect();
+            let (parts, _) = bytes.as_chunks::<8>();
+            let numbers: Vec<u64> = parts.iter().copied().map(u64::from_le_bytes).collect();
             if numbers.len() == count {
                 Ok(numbers)
             } else {
@@ -403,8 +402,9 @@ impl AuditedSnapshot {
         let header = (HEADER_NUMBERS as u64 + 2 * seen as u64) * 8 + ballast;
         let rest = source.bytes.checked_sub(header).ok_or(io::ErrorKind::UnexpectedEof)?;
         let ids = numbers(HEADER_NUMBERS as u64 * 8, seen * 2)?;
-        let command_id = |pair: &[u64]| CommandId { origin: NodeId(pair[0]), number: pair[1] };
-        let seen = ids.chunks_exact(2).map(command_id).collect();
+        let command_id =
+            |&[origin, number]: &[u64; 2]| CommandId { origin: NodeId(origin), number };
+        let seen = ids.as_chunks().0.iter().map(command_id).collect();
         let body = Arc::new(SnapshotBody { header, whole: source.source.clone() });
         Ok(AuditedSnapshot {
             count,

@@ -168,7 +168,6 @@ impl From<Status> for ExitCode {
 }
 
 /// Checks every history of every file.
-#[must_use]
 pub fn run(args: &Args) -> ExitCode {
     check(args).unwrap_or_else(|error| {
         eprintln!("synod check: {error:#}");

@@ -58,7 +58,7 @@ pub fn log(bytes: &[u8]) {
 pub fn log_edits(bytes: &[u8]) {
     let disk = healthy_directory();
     let names = disk.names();
-    for edit in bytes.chunks_exact(4) {
+    for edit in bytes.as_chunks::<4>().0 {
         let name = &names[usize::from(edit[0]) % names.len()];
         let at = usize::from(u16::from_le_bytes([edit[1], edit[2]]));
         disk.edit(name, |content| {

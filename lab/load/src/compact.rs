@@ -2,7 +2,6 @@
 //! earlier.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -66,8 +65,8 @@ impl Compactions {
         &mut self,
         endpoints: &[ServerAddress],
         period: Option<Duration>,
-    ) -> Infallible {
-        let Some(period) = period else { return std::future::pending().await };
+    ) -> ! {
+        let Some(period) = period else { std::future::pending::<!>().await };
         let mut ticks = tokio::time::interval(period);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {

@@ -104,7 +104,7 @@ impl Shared {
     /// Takes a request from the number that may still start; the warm-up's are unlimited.
     fn take_one(&self, moment: Instant) -> bool {
         let is_free = moment < self.begin || self.left.load(Relaxed) == u64::MAX;
-        is_free || self.left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok()
+        is_free || self.left.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok()
     }
 
     fn wake_all(&self) {

@@ -282,6 +282,7 @@ impl Catalog {
 
     /// Downloads the base that `path` begins with, and applies the changes after it up to the
     /// restore point. An error comes with the object that has caused it.
+    #[expect(clippy::result_large_err, reason = "the error is rare, and `Replay` is larger")]
     async fn replay(
         &self,
         path: &[Object],

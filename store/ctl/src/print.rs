@@ -160,7 +160,7 @@ pub(super) fn table(head: &[&str], rows: Vec<Vec<String>>) {
     }
     let mut table = Table::new();
     table
-        .load_preset(presets::ASCII_FULL_CONDENSED)
+        .load_style(presets::ASCII_FULL_CONDENSED)
         .set_header(head.iter().map(|word| word.to_uppercase()));
     // Tables are for people, so control characters are always escaped.
     table.add_rows(rows.iter().map(|row| row.iter().map(|cell| harmless(cell.as_bytes()))));
@@ -176,7 +176,7 @@ pub(super) fn figures(
     let mut table = Table::new();
     let preset =
         if format == Format::Table { presets::ASCII_FULL_CONDENSED } else { presets::NOTHING };
-    table.load_preset(preset).set_header(head).add_rows(rows);
+    table.load_style(preset).set_header(head).add_rows(rows);
     for column in table.column_iter_mut().skip(1) {
         column.set_cell_alignment(CellAlignment::Right);
     }

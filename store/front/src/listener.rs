@@ -310,7 +310,7 @@ async fn serve_http1(
                     .headers_mut()
                     .insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
-            Ok::<_, std::convert::Infallible>(response)
+            Ok::<_, !>(response)
         }
     });
     let mut builder = http1::Builder::new();

@@ -158,11 +158,9 @@ pub fn unpadded(header: FrameHeader, payload: &[u8]) -> Option<&[u8]> {
 /// ones. Each setting has six bytes. An incomplete one at the end is ignored, so the caller must
 /// check the payload's length.
 pub fn settings(payload: &[u8]) -> impl Iterator<Item = (u16, u32)> + '_ {
-    payload.chunks_exact(6).map(|entry| {
-        (
-            u16::from_be_bytes([entry[0], entry[1]]),
-            u32::from_be_bytes([entry[2], entry[3], entry[4], entry[5]]),
-        )
+    let (entries, _) = payload.as_chunks::<6>();
+    entries.iter().map(|&[high, low, value @ ..]| {
+        (u16::from_be_bytes([high, low]), u32::from_be_bytes(value))
     })
 }
 

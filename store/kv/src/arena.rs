@@ -33,7 +33,7 @@ pub(crate) use crate::version::{Record, Totals, mix, tombstone_size, version_siz
 pub(crate) const CHUNK_BYTES: usize = 128 * 1024 - 64;
 
 /// A list of items that are prefetched together, usually without an allocation.
-pub(crate) type Few<T> = SmallVec<[T; 64]>;
+pub(crate) type Few<T> = SmallVec<T, 64>;
 
 /// A reference to a version's record, with a flag for tombstones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

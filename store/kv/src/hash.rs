@@ -153,10 +153,10 @@ pub enum CompactionHash {
 /// The key under which etcd's storage file has this version.
 fn revision_key(record: &Record<'_>) -> impl AsRef<[u8]> + use<> {
     let rev = record.rev();
-    let mut key = smallvec::SmallVec::<[u8; 18]>::new();
-    key.extend_from_slice(&rev.main.to_be_bytes());
+    let mut key = smallvec::SmallVec::<u8, 18>::new();
+    key.extend(rev.main.to_be_bytes());
     key.push(b'_');
-    key.extend_from_slice(&u64::from(rev.sub).to_be_bytes());
+    key.extend(u64::from(rev.sub).to_be_bytes());
     if record.tombstone {
         key.push(b't');
     }

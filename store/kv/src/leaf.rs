@@ -35,7 +35,7 @@ pub(crate) struct Leaf {
     pub(crate) slots: Vec<Slot>,
     /// For searching without reading records, which are scattered in memory.
     pub(crate) hints: Vec<u32>,
-    pub(crate) prefix: SmallVec<[u8; 24]>,
+    pub(crate) prefix: SmallVec<u8, 24>,
 }
 
 /// The hint of a key: its four bytes after the first `skip`, padded with zeros. Hints sort as their

@@ -232,7 +232,7 @@ impl View {
 
         // The index has the requested order, so reading can stop at the limit.
         let mut found = self.live_between(from, to, revision).map(|(_, at)| at);
-        let mut ahead = SmallVec::<[RecordRef; AHEAD]>::new();
+        let mut ahead = SmallVec::<RecordRef, AHEAD>::new();
         while summary.pairs < limit {
             ahead.clear();
             ahead.extend(found.by_ref().take(AHEAD.min(limit - summary.pairs)));
@@ -344,7 +344,7 @@ pub struct RangeCursor {
     /// The number of remaining pairs.
     left: usize,
     /// The next versions, whose records were prefetched, in reverse order.
-    ahead: SmallVec<[RecordRef; AHEAD]>,
+    ahead: SmallVec<RecordRef, AHEAD>,
     /// The revision that is read, which may be below the revision in `summary`.
     revision: i64,
     content: Content,

@@ -257,7 +257,7 @@ impl Proxy {
         for link in 0..self.endpoints.len() {
             let proxy = self.clone();
             links.spawn(async move {
-                for nonce in 1.. {
+                for nonce in 1..=u64::MAX {
                     proxy.run_connection(link, nonce).await;
                     tokio::time::sleep(RECONNECT_DELAY).await;
                 }

@@ -72,7 +72,7 @@ pub fn edits(bytes: &[u8]) {
 
 fn apply(edits: &[u8], original: &[u8]) -> Vec<u8> {
     let mut edited = original.to_vec();
-    for edit in edits.chunks_exact(3) {
+    for edit in edits.as_chunks::<3>().0 {
         edited[usize::from(u16::from_le_bytes([edit[0], edit[1]])) % original.len()] = edit[2];
     }
     edited

@@ -37,8 +37,10 @@ fn checksums(workspace: &Path) -> Result<String> {
     files.sort();
     let mut lines = String::new();
     for file in files {
-        let checksum = Sha256::digest(fs::read(workspace.join(&file))?);
-        writeln!(lines, "{checksum:x}  {file}")?;
+        for byte in Sha256::digest(fs::read(workspace.join(&file))?) {
+            write!(lines, "{byte:02x}")?;
+        }
+        writeln!(lines, "  {file}")?;
     }
     Ok(lines)
 }

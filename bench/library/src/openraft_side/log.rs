@@ -71,7 +71,7 @@ impl FileLog {
         record: &Record,
         on_synced: impl FnOnce(io::Result<()>) + Send + 'static,
     ) -> io::Result<()> {
-        let record = postcard::to_stdvec(record).map_err(io::Error::other)?;
+        let record = postcard::to_vec(record).map_err(io::Error::other)?;
         let write = PendingWrite { record, on_synced: Box::new(on_synced) };
         self.writer.send(write).map_err(|_| io::Error::other("the log's thread has exited"))
     }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use futures_util::TryStreamExt;
+use openraft::raft::WriteOption;
 use openraft::{BasicNode, Config, SnapshotPolicy};
 use tokio::net::TcpListener;
 
@@ -42,7 +43,7 @@ impl Member for OpenraftMember {
             election_timeout_max: 4000,
             max_payload_entries: BATCH,
             max_append_entries: Some(BATCH),
-            api_batch_capacity: BATCH,
+            api_batch_capacity: Some(BATCH),
             snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_INTERVAL),
             max_in_snapshot_log_to_keep: SNAPSHOT_INTERVAL,
             replication_lag_threshold: 2 * SNAPSHOT_INTERVAL,
@@ -75,7 +76,7 @@ impl Member for OpenraftMember {
 
     /// With openraft's batch call, which saves a channel message for each command.
     async fn propose_all(&self, commands: Vec<Add>) -> Result<()> {
-        let mut replies = self.raft.client_write_many(commands).await?;
+        let mut replies = self.raft.client_write_many(commands, WriteOption::default()).await?;
         while let Some(reply) = replies.try_next().await? {
             reply?;
         }

@@ -10,10 +10,10 @@ use futures_util::{Stream, StreamExt};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, VoteRequest,
+    AppendEntriesRequest, AppendError, AppendResult, ConflictHint, SnapshotResponse, VoteRequest,
     VoteResponse,
 };
-use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf, VoteOf};
+use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, VoteOf};
 use openraft::{BasicNode, RaftNetworkFactory, RaftNetworkV2, Snapshot};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -32,8 +32,38 @@ enum Request {
     Append(AppendEntriesRequest<Types>),
     Snapshot(VoteOf<Types>, SnapshotMetaOf<Types>, Counter),
     /// A stream of `Option<AppendEntriesRequest>` follows, answered by a stream of
-    /// `Option<AppendResult>`. `None` ends each.
+    /// `Option<AppendReply>`. `None` ends each.
     Appends,
+}
+
+/// An [`AppendResult`] as it is sent, because openraft's own type has no encoding.
+#[derive(Serialize, Deserialize)]
+enum AppendReply {
+    Matched(Option<LogIdOf<Types>>),
+    Conflict { log_id: LogIdOf<Types>, hint: Option<Vec<LogIdOf<Types>>> },
+    HigherVote(VoteOf<Types>),
+}
+
+impl AppendReply {
+    fn new(result: AppendResult<Types>) -> Self {
+        match result {
+            Ok(matched) => Self::Matched(matched),
+            Err(AppendError::Conflict { log_id, hint }) => {
+                Self::Conflict { log_id, hint: hint.map(|hint| hint.log_ids) }
+            }
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
+
+    fn into_result(self) -> AppendResult<Types> {
+        match self {
+            Self::Matched(matched) => Ok(matched),
+            Self::Conflict { log_id, hint } => {
+                Err(AppendError::Conflict { log_id, hint: hint.map(ConflictHint::new) })
+            }
+            Self::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+        }
+    }
 }
 
 struct Reader(BufReader<OwnedReadHalf>, Vec<u8>);
@@ -53,8 +83,7 @@ impl Writer {
     async fn send(&mut self, message: impl Serialize) -> io::Result<()> {
         let Writer(socket, buffer) = self;
         buffer.resize(4, 0);
-        *buffer =
-            postcard::to_extend(&message, std::mem::take(buffer)).map_err(io::Error::other)?;
+        postcard::to_extend(&message, buffer).map_err(io::Error::other)?;
         let length = buffer.len() as u32 - 4;
         buffer[..4].copy_from_slice(&length.to_be_bytes());
         socket.write_all(buffer).await
@@ -93,7 +122,9 @@ async fn serve_connection(socket: TcpStream, raft: Raft) -> anyhow::Result<()> {
         let request = reader.lock().await.receive().await?;
         match request {
             Request::Vote(request) => writer.send(raft.vote(request).await?).await?,
-            Request::Append(request) => writer.send(raft.append_entries(request).await?).await?,
+            Request::Append(request) => {
+                writer.send(AppendReply::new(raft.append_entries(request).await?)).await?;
+            }
             Request::Snapshot(vote, meta, snapshot) => {
                 writer
                     .send(raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await?)
@@ -107,7 +138,7 @@ async fn serve_connection(socket: TcpStream, raft: Raft) -> anyhow::Result<()> {
                 let mut results = Box::pin(raft.stream_append(requests));
                 while let Some(result) = results.next().await.transpose()? {
                     let is_rejected = result.is_err();
-                    writer.send(Some(result)).await?;
+                    writer.send(Some(AppendReply::new(result))).await?;
                     if is_rejected {
                         // The peer closes the connection. Closing it here could discard the reply.
                         drop(results);
@@ -115,7 +146,7 @@ async fn serve_connection(socket: TcpStream, raft: Raft) -> anyhow::Result<()> {
                         return Ok(());
                     }
                 }
-                writer.send(None::<AppendResult>).await?;
+                writer.send(None::<AppendReply>).await?;
             }
         }
     }
@@ -162,7 +193,6 @@ fn unreachable(error: io::Error) -> Unreachable<Types> {
     Unreachable::new(&error)
 }
 
-type AppendResult = StreamAppendResult<Types>;
 type RpcResult<T> = Result<T, RPCError<Types>>;
 
 impl RaftNetworkV2<Types> for Peer {
@@ -172,15 +202,15 @@ impl RaftNetworkV2<Types> for Peer {
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<Types>> {
-        Ok(self.call(Request::Append(request)).await?)
+    ) -> RpcResult<AppendResult<Types>> {
+        Ok(self.call::<AppendReply>(Request::Append(request)).await?.into_result())
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         mut requests: S,
         _: RPCOption,
-    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult>>>>
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult<Types>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
@@ -197,9 +227,9 @@ impl RaftNetworkV2<Types> for Peer {
                 (self, reader, sending),
                 |(peer, mut reader, mut sending)| async {
                     if let Some(reply) =
-                        reader.receive::<Option<AppendResult>>().await.map_err(unreachable)?
+                        reader.receive::<Option<AppendReply>>().await.map_err(unreachable)?
                     {
-                        return Ok(Some((reply, (peer, reader, sending))));
+                        return Ok(Some((reply.into_result(), (peer, reader, sending))));
                     }
                     if let Some(Ok(Ok(writer))) = sending.join_next().await {
                         peer.idle = Some((reader, writer));

@@ -297,8 +297,9 @@ fn wrong_clocks() {
     let member = &cluster.members[0];
     let library = cluster.directory().join("wrong_clock.so");
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/wrong_clock.c");
-    let (status, said) =
-        ended(Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(source));
+    let (status, said) = ended(
+        Command::new("cc").args(["-std=gnu23", "-shared", "-fPIC", "-o"]).arg(&library).arg(source),
+    );
     assert!(status.success(), "{said}");
 
     let set_clock = |seconds: i64| {

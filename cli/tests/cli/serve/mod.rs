@@ -131,8 +131,8 @@ fn what_etcd_accepts_from_templates_is_accepted() {
 #[test]
 fn three_members_serve_and_lose_one() {
     let cluster = Cluster::start(3, &[]);
-    for i in 0..3 {
-        cluster.members[i].client().put(&format!("from-{i}"), "x").expect("put");
+    for (i, member) in cluster.members.iter().enumerate() {
+        member.client().put(&format!("from-{i}"), "x").expect("put");
     }
     for member in &cluster.members {
         assert!(member.client().read("from-0").expect("read").is_some());

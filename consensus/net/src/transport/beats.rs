@@ -2,7 +2,6 @@
 //! thread repeats them while the runtime's thread is blocked, so that a long apply causes no
 //! election.
 
-use std::convert::Infallible;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -63,7 +62,7 @@ impl Beats {
 
 /// The thread that repeats beats; it exits when this is dropped.
 pub(super) struct Repeater {
-    _stop: mpsc::Sender<Infallible>,
+    _stop: mpsc::Sender<!>,
 }
 
 impl Repeater {

@@ -10,7 +10,6 @@
 //! creates an empty cluster, and must be called in that time: see [`synod_core::link::timers`].
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -140,7 +139,7 @@ impl SideAttempts {
         overdue: &Notify,
         route: &Route,
         mut limit: StepLimit,
-    ) -> Infallible {
+    ) -> ! {
         loop {
             overdue.notified().await;
             self.hailing.join_next().await;

@@ -212,7 +212,7 @@ fn frames_of_several_threads_do_not_mix() {
         until(|| ear.heard.lock().len() == 2 * EACH as usize).await;
         disk.join().expect("no panic");
         let heard = ear.heard.lock();
-        for who in [b'd', b'm'] {
+        for who in *b"dm" {
             let of_one = heard.iter().filter(|(_, message)| message[0] == who);
             for (number, (_, message)) in of_one.enumerate() {
                 assert_eq!(message[1..5], (number as u32).to_le_bytes());

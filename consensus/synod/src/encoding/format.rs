@@ -3,6 +3,7 @@
 use std::any::type_name;
 use std::cell::Cell;
 
+use postcard::{DecodeError, DeserializerError, UnexpectedEnd};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -60,10 +61,15 @@ impl Format {
     }
 
     /// Appends the encoding of a value to `out`, without [`MAGIC`].
-    pub(crate) fn append<T: Serialize>(self, value: &T, out: Vec<u8>) -> Result<Vec<u8>, BoxError> {
+    pub(crate) fn append<T: Serialize>(
+        self,
+        value: &T,
+        mut out: Vec<u8>,
+    ) -> Result<Vec<u8>, BoxError> {
         let failed = |error: String| format!("cannot encode a `{}`: {error}", type_name::<T>());
         if self == Format::Postcard {
-            return Ok(postcard::to_extend(value, out).map_err(|error| failed(error.to_string()))?);
+            postcard::to_extend(value, &mut out).map_err(|error| failed(error.to_string()))?;
+            return Ok(out);
         }
         let sorting = match self {
             Format::Postcard | Format::Named => Sorting::None,
@@ -131,11 +137,24 @@ pub(super) fn from_postcard<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BoxE
     let error = match postcard::take_from_bytes(bytes) {
         Ok((value, [])) => return Ok(value),
         Ok((_, rest)) => format!("{} bytes are left after the value", rest.len()),
-        Err(error) => error.to_string(),
+        Err(error) => postcard_failure(&error).to_owned(),
     };
     Err(undecodable::<T>(format!(
         "{error} (it is damaged, or is data of Synod 0.2, which needs the type as it was)"
     )))
+}
+
+pub(crate) type PostcardError = DeserializerError<UnexpectedEnd, !>;
+
+/// Says why postcard could not decode a value. Its own message is only a name, such as "Pop".
+pub(crate) fn postcard_failure(error: &PostcardError) -> &'static str {
+    match error {
+        DeserializerError::Decode(DecodeError::Pop(_)) => "the bytes end before the value does",
+        DeserializerError::UnsupportedDeserAny
+        | DeserializerError::UnsupportedDeserIdent
+        | DeserializerError::UnsupportedDeserIgnoredAny => "the type needs a format with names",
+        _ => "the bytes do not fit the type",
+    }
 }
 
 pub(super) fn undecodable<T>(error: impl std::fmt::Display) -> BoxError {

@@ -21,7 +21,7 @@ mod write;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub(crate) use self::format::{Format, MAGIC};
+pub(crate) use self::format::{Format, MAGIC, PostcardError, postcard_failure};
 use self::format::{from_named, from_postcard};
 use self::read::Reader;
 use crate::BoxError;

@@ -24,6 +24,6 @@ pub(super) enum Message<'a> {
 
 impl Message<'_> {
     pub(super) fn to_bytes(&self) -> Bytes {
-        postcard::to_stdvec(self).expect("a message can be encoded").into()
+        postcard::to_vec(self).expect("a message can be encoded").into()
     }
 }

@@ -60,7 +60,7 @@ pub(crate) struct Founding {
 }
 
 fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("numbers and bytes can be encoded")
+    postcard::to_vec(value).expect("numbers and bytes can be encoded")
 }
 
 impl Founding {

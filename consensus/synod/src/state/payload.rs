@@ -45,7 +45,7 @@ pub(crate) enum Header {
 impl Header {
     /// Returns the payload that consists of this header and `body`.
     pub(crate) fn with(&self, body: &[u8]) -> Bytes {
-        let header = postcard::to_stdvec(self).expect("a header can be encoded");
+        let header = postcard::to_vec(self).expect("a header can be encoded");
         [&header, body].concat().into()
     }
 

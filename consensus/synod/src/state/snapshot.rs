@@ -14,6 +14,7 @@ use synod_core::SnapshotRef;
 use super::payload::Attributes;
 use super::sessions::Sessions;
 use crate::Position;
+use crate::encoding::{PostcardError, postcard_failure};
 
 const MAGIC_1: &[u8] = b"synod-state 1\n";
 const MAGIC_2: &[u8] = b"synod-state 2\n";
@@ -53,7 +54,7 @@ pub(crate) struct SnapshotHead {
 }
 
 fn postcard(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("a head can be encoded")
+    postcard::to_vec(value).expect("a head can be encoded")
 }
 
 impl SnapshotHead {
@@ -97,8 +98,9 @@ impl SnapshotHead {
         }
         let bytes = snapshot
             .read(reader.offset, u64::from_le_bytes(length).try_into().unwrap_or(usize::MAX))?;
-        let (head, rest) = SnapshotHead::parse(&magic, &bytes, snapshot.at.0)
-            .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        let (head, rest) = SnapshotHead::parse(&magic, &bytes, snapshot.at.0).map_err(|error| {
+            io::Error::new(io::ErrorKind::InvalidData, postcard_failure(&error))
+        })?;
         reader.offset += (bytes.len() - rest.len()) as u64;
         Ok((head, reader))
     }
@@ -108,7 +110,7 @@ impl SnapshotHead {
         magic: &[u8],
         bytes: &'a [u8],
         index: u64,
-    ) -> postcard::Result<(SnapshotHead, &'a [u8])> {
+    ) -> Result<(SnapshotHead, &'a [u8]), PostcardError> {
         let (lineage, rest) = match magic {
             MAGIC_4 => {
                 let ((parts, mut head), rest) =

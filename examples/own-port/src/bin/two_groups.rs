@@ -13,7 +13,6 @@
 //! A real service would add its TLS in `dial` and in `accept`.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::hash::{BuildHasher, RandomState};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -101,7 +100,7 @@ impl Service {
             let service = self.clone();
             let handler = service_fn(move |request| {
                 let service = service.clone();
-                async move { Ok::<_, Infallible>(service.answer(request).await) }
+                async move { Ok::<_, !>(service.answer(request).await) }
             });
             let http = server::conn::http1::Builder::new();
             tokio::spawn(http.serve_connection(TokioIo::new(stream), handler).with_upgrades());

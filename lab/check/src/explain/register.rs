@@ -17,7 +17,7 @@
 //! value at some moment during the operation. Most patterns scan the register's operations once for
 //! each suspect.
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::description::Description;
 use super::words;
@@ -245,12 +245,12 @@ impl Register<'_> {
     }
 
     /// The steps that prove that `newer` comes after every source of `old`, if that is certain.
-    fn proof_of_newer(&self, old: &Observation, newer: u32) -> Option<SmallVec<[Edge; 2]>> {
+    fn proof_of_newer(&self, old: &Observation, newer: u32) -> Option<SmallVec<Edge, 2>> {
         // The callers pass only observations that have a source. Without a write, that source is
         // the initial value, and everything comes after it.
         let Some(source) = old.source else { return Some(SmallVec::new()) };
         if self.precedes(source, newer) {
-            return Some(smallvec![edge(source, newer, Why::RealTime)]);
+            return Some(SmallVec::from([edge(source, newer, Why::RealTime)]));
         }
         // Real time does not order the two. But a compare-and-set that took effect comes after the
         // only write of the value that it expected. If `old` is itself that compare-and-set, this
@@ -258,7 +258,7 @@ impl Register<'_> {
         let expects_old_value =
             matches!(self.at(newer).call, Call::Cas { expected, .. } if expected == old.value);
         if expects_old_value && old.source_count == 1 && newer != old.by {
-            return Some(smallvec![edge(source, newer, Why::ReadsFrom)]);
+            return Some(SmallVec::from([edge(source, newer, Why::ReadsFrom)]));
         }
         // The last possibility: the source had not completed when `newer` was called, but another
         // operation had seen it by then.
@@ -267,7 +267,7 @@ impl Register<'_> {
             return None;
         }
         let seen = edge(source, observer, Why::ReadsFrom);
-        Some(smallvec![seen, edge(observer, newer, Why::RealTime)])
+        Some(SmallVec::from([seen, edge(observer, newer, Why::RealTime)]))
     }
 
     fn is_newer(&self, old: &Observation, operation: u32) -> bool {

@@ -43,7 +43,6 @@ pub enum Command {
 }
 
 /// Runs a command.
-#[must_use]
 pub fn run(command: &Command) -> ExitCode {
     let (name, common, sheet) = match command {
         Command::Cap(options) => ("cap", &options.common, cap::run(options)),

@@ -59,7 +59,6 @@ pub struct Options {
 }
 
 /// Runs the command. Exit status: 0, or 2 if a stop could not run.
-#[must_use]
 pub fn run(options: &Options) -> ExitCode {
     let Err(error) = tour(options) else { return ExitCode::SUCCESS };
     progress::clear();

@@ -43,7 +43,6 @@ enum What {
 }
 
 /// Runs the command.
-#[must_use]
 pub fn run(setting: &Setting<'_>, options: &Options) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,

@@ -1,6 +1,5 @@
 //! The work of each period: a compaction, then a list of all pods in pages.
 
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::task::Poll;
 use std::time::{Duration, Instant};
@@ -33,7 +32,7 @@ pub(super) struct Lister {
 impl Lister {
     /// Runs until it is dropped. A list that outlasts its period delays the next compaction, which
     /// would abort it.
-    pub(super) async fn run(&mut self, plan: &Plan, clock: &Clock) -> Infallible {
+    pub(super) async fn run(&mut self, plan: &Plan, clock: &Clock) -> ! {
         let end = clock.begin + plan.duration;
         let mut due = clock.begin + plan.period;
         if plan.compacts {

@@ -174,11 +174,7 @@ async fn load(
     Load { writes, events, lister, unfinished_list: clock.listed.get(), failure }
 }
 
-async fn show_progress(
-    writer: &RefCell<Writer>,
-    clock: &Clock,
-    say: &impl Fn(&str),
-) -> std::convert::Infallible {
+async fn show_progress(writer: &RefCell<Writer>, clock: &Clock, say: &impl Fn(&str)) -> ! {
     let mut before = 0;
     loop {
         tokio::time::sleep(PROGRESS_EVERY).await;

@@ -50,7 +50,6 @@ pub struct Options {
 /// Runs `synod play`. It serves until the process is stopped, unless the options only ask for
 /// output. After an error, it prints the message and returns the exit status 2, as
 /// `synod simulate` does.
-#[must_use]
 pub fn run(options: &Options, topic_lessons: TopicLessons) -> ExitCode {
     match try_run(options, topic_lessons) {
         Ok(()) => ExitCode::SUCCESS,

@@ -11,7 +11,6 @@
 //! Loopback keeps other machines out, but any site that is open in the user's browser can send
 //! requests to it. [`check_source`] keeps such a site from playing scripts and reading responses.
 
-use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -118,7 +117,7 @@ async fn serve_connection(server: Arc<Server>, stream: TcpStream) {
         let server = server.clone();
         async move {
             let result = route(&server, request).await;
-            Ok::<_, Infallible>(into_response(result))
+            Ok::<_, !>(into_response(result))
         }
     });
     let mut http = hyper::server::conn::http1::Builder::new();

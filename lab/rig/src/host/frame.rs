@@ -52,7 +52,7 @@ impl Frame<'_> {
             ETHER_TYPE_IPV4 => {}
             _ => return None,
         }
-        let to = Some(address(16)?).filter(|_| ethernet[0] & 1 == 0);
+        let to = (ethernet[0] & 1 == 0).then_some(address(16)?);
         let segment = body.get(usize::from(body[0] & 0xf) * 4..)?;
         let fragment_offset = number(body, 6)? & 0x1fff;
         let (protocol, header) = match (body[9], fragment_offset) {

@@ -131,7 +131,6 @@ enum Action {
 }
 
 /// Runs the command.
-#[must_use]
 pub fn run(options: &Options) -> ExitCode {
     let result = match &options.action {
         Some(Action::Merge { files, json, details }) => merge(files, *json, *details),
@@ -150,7 +149,6 @@ pub fn run(options: &Options) -> ExitCode {
 }
 
 /// Runs `synod experiment generals`, which is the same as `synod simulate generals`.
-#[must_use]
 pub fn run_generals(options: &generals::Options) -> ExitCode {
     exit_status("generals", generals::run(options))
 }

@@ -40,9 +40,8 @@ impl Script {
             false => format!("{line}\n"),
         };
         let text: String = self.text.lines().map(mutate).collect();
-        let _active = ActiveMutant::<StoreSubject>::new(
-            Some(mutant.name).filter(|_| mutant.part != protocol),
-        );
+        let _active =
+            ActiveMutant::<StoreSubject>::new((mutant.part != protocol).then_some(mutant.name));
         Ok(match catch_unwind(|| replay(protocol, &text)) {
             Ok(Ok((effects, _))) if effects == text => Evidence::SameTrace,
             Ok(Ok(_)) => Evidence::ChangedTrace,

@@ -191,7 +191,7 @@ impl Db {
         if count > rest.len() as u64 / 8 {
             return Err(Error::page(at, format!("{count} free pages, more than it has room for")));
         }
-        for element in rest.chunks_exact(8).take(count as usize) {
+        for element in rest.as_chunks::<8>().0.iter().take(count as usize) {
             visited.visit(u64_at(element, 0))?;
         }
         match visited.missing() {

@@ -1,9 +1,6 @@
 //! Password hashes (bcrypt, Provos and Mazières, USENIX 1999). Hashing takes tens of milliseconds
 //! on purpose, so it runs on background threads, a few at a time.
 
-use std::str::FromStr;
-
-use bcrypt::HashParts;
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 
@@ -15,6 +12,9 @@ const HASHES_AT_ONCE_MAX: usize = 2;
 
 /// Bytes of a password: bcrypt ignores the rest.
 pub const PASSWORD_BYTES_MAX: usize = 72;
+
+/// The length of a hash's last part: its salt and its result, in base64.
+const SALT_AND_HASH_BYTES: usize = 53;
 
 static TURNS: Semaphore = Semaphore::const_new(HASHES_AT_ONCE_MAX);
 
@@ -58,9 +58,8 @@ pub(crate) async fn verify(
     hash: Option<Bytes>,
     cost: u32,
 ) -> Result<bool, Status> {
-    let hash = hash.filter(|hash| !hash.is_empty());
-    in_turn(move || match hash.as_deref().and_then(|hash| std::str::from_utf8(hash).ok()) {
-        Some(hash) => bcrypt::verify(password, hash).unwrap_or(false),
+    in_turn(move || match hash.as_deref().and_then(standard_form) {
+        Some(hash) => bcrypt::verify(password, &hash).unwrap_or(false),
         None => {
             // The result does not matter, only the time.
             let _ = bcrypt::hash(password, cost);
@@ -72,7 +71,20 @@ pub(crate) async fn verify(
 
 /// Whether a client that hashes passwords itself has sent a bcrypt hash.
 pub(crate) fn is_bcrypt(hash: &[u8]) -> bool {
-    std::str::from_utf8(hash).is_ok_and(|hash| HashParts::from_str(hash).is_ok())
+    standard_form(hash).is_some()
+}
+
+/// A hash in the only form that the `bcrypt` crate reads; `None` if it is not a bcrypt hash.
+/// Stored users may have other forms, such as a cost of one digit.
+fn standard_form(hash: &[u8]) -> Option<String> {
+    let hash = str::from_utf8(hash).ok()?;
+    let parts: Vec<&str> = hash.split('$').filter(|part| !part.is_empty()).collect();
+    let [version @ ("2a" | "2b" | "2x" | "2y"), cost, salt_and_hash] = parts[..] else {
+        return None;
+    };
+    let cost: u32 = cost.parse().ok()?;
+    let is_complete = salt_and_hash.len() == SALT_AND_HASH_BYTES;
+    is_complete.then(|| format!("${version}${cost:02}${salt_and_hash}"))
 }
 
 #[cfg(test)]
@@ -97,13 +109,20 @@ mod tests {
         assert_eq!(in_turn(|| 7).await, Ok(7));
     }
 
-    /// Stored users may have such a hash, and newer releases of the `bcrypt` crate refuse it.
+    /// Stored users may have such hashes, which the `bcrypt` crate refuses.
     #[tokio::test]
-    async fn a_cost_of_one_digit_is_accepted() {
-        let hashed =
-            bcrypt::hash("right", 4).expect("it is short enough").replacen("$04$", "$4$", 1);
-        assert!(hashed.contains("$4$") && is_bcrypt(hashed.as_bytes()));
-        assert_eq!(verify("right".to_owned(), Some(hashed.into()), 4).await, Ok(true));
+    async fn unusual_forms_of_a_hash_are_accepted() {
+        let standard = bcrypt::hash("right", 4).expect("it is short enough");
+        let rest = standard.strip_prefix("$2b$04$").expect("it is the standard form");
+        for start in ["$2b$4$", "$2a$004$", "$2y$+4$", "2b$04$", "$$2x$$04$$"] {
+            let hashed = Bytes::from(format!("{start}{rest}"));
+            assert!(is_bcrypt(&hashed), "{start}");
+            assert_eq!(verify("right".to_owned(), Some(hashed.clone()), 4).await, Ok(true));
+            assert_eq!(verify("wrong".to_owned(), Some(hashed), 4).await, Ok(false));
+        }
+        for start in ["$2c$04$", "$2b$x$", "$2b$", "$2b$04$A"] {
+            assert!(!is_bcrypt(format!("{start}{rest}").as_bytes()), "{start}");
+        }
     }
 
     /// A password matches its own hash only; users without one, or with a damaged one, never match.

@@ -21,7 +21,7 @@ pub(crate) struct Record {
     pub(crate) origin: Origin,
     /// The request's first key. It is a copy, because a slice would keep the connection's whole
     /// read buffer in memory. A short key needs no allocation.
-    key: SmallVec<[u8; 64]>,
+    key: SmallVec<u8, 64>,
     request_bytes: u32,
     pub(crate) response_bytes: u32,
     /// Whether the request is a transaction whose operations are all ranges.
@@ -58,7 +58,7 @@ impl Record {
     /// Notes the size, the kind and the first key of the request.
     pub(crate) fn received(&mut self, message: &[u8]) {
         let key = first_key(self.method, message).unwrap_or_default();
-        self.key = SmallVec::from_slice(&key[..key.len().min(LOGGED_KEY_BYTES_MAX)]);
+        self.key = SmallVec::from(&key[..key.len().min(LOGGED_KEY_BYTES_MAX)]);
         self.request_bytes = message.len() as u32;
         self.is_read_only_txn = self.method == Method::Txn && has_only_ranges(message);
     }

@@ -7,7 +7,6 @@
 
 mod handshake;
 
-use std::convert::Infallible;
 use std::future::ready;
 use std::pin::pin;
 use std::time::Duration;
@@ -40,7 +39,7 @@ const CLOSING: Duration = Duration::from_secs(1);
 type Socket = WebSocketStream<TokioIo<Upgraded>>;
 
 /// The sending end of a call's request body.
-type Requests = mpsc::Sender<Result<Frame<Bytes>, Infallible>>;
+type Requests = mpsc::Sender<Result<Frame<Bytes>, !>>;
 
 /// Serves a call of `method` until either side ends it. `request` must have been accepted, and
 /// rewritten to a POST, by `handshake`.

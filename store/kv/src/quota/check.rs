@@ -14,12 +14,12 @@ use crate::view::View;
 #[derive(Default)]
 pub(crate) struct Writes<'a> {
     /// Keys, with the length of their new values.
-    pub(crate) puts: SmallVec<[(&'a [u8], usize); 2]>,
+    pub(crate) puts: SmallVec<(&'a [u8], usize), 2>,
     pub(crate) deletes: Vec<&'a DeleteRange>,
 }
 
 /// Positions of accounts in the [`Ledger`].
-pub(crate) type Places = SmallVec<[usize; 4]>;
+pub(crate) type Places = SmallVec<usize, 4>;
 
 /// An upper bound for the bytes that a put adds to its prefixes.
 fn room_for(key: &[u8], value_bytes: usize) -> u64 {

@@ -51,7 +51,7 @@ mod read_ahead;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
-use smallvec::smallvec;
+use smallvec::SmallVec;
 use synod_core::{Audience, Command, Index, Lineage, NodeId, Wire, mutant};
 
 use self::deferred::DeferredWork;
@@ -388,7 +388,7 @@ impl Store {
         // one.
         if !self.mvcc.quotas.has_room(&put.key, value_bytes) {
             let writes =
-                Writes { puts: smallvec![(&put.key[..], value_bytes)], deletes: Vec::new() };
+                Writes { puts: SmallVec::from([(&put.key[..], value_bytes)]), deletes: Vec::new() };
             self.mvcc.quotas.admit(&self.mvcc.view, &writes)?;
         }
         Ok(OpReply::Put(self.write(audience, |writer| writer.keeping(kept).put(put))))

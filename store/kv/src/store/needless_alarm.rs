@@ -12,7 +12,7 @@
 //!    Then applying the write raises the alarm, and notes that it was needless
 //!    ([`Store::needless_alarm`]). The member disarms it.
 
-use smallvec::smallvec;
+use smallvec::SmallVec;
 use synod_core::NodeId;
 
 use super::Store;
@@ -78,7 +78,7 @@ impl Store {
                 txn::check_put(view, &self.leases, put)?;
                 let kept = txn::kept_value(view, self.prefetched(), put)?;
                 let value_bytes = kept.as_ref().unwrap_or(&put.value).len();
-                Writes { puts: smallvec![(&put.key[..], value_bytes)], deletes: Vec::new() }
+                Writes { puts: SmallVec::from([(&put.key[..], value_bytes)]), deletes: Vec::new() }
             }
             Op::Txn(txn) => {
                 let path = txn::decide(view, self.prefetched(), txn)?;

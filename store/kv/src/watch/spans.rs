@@ -30,7 +30,7 @@ pub(super) enum Span {
 /// A group of watchers.
 pub(super) type GroupId = u32;
 
-type Ids = SmallVec<[GroupId; 2]>;
+type Ids = SmallVec<GroupId, 2>;
 
 /// The groups by their intervals.
 #[derive(Debug, Default)]

@@ -5,7 +5,6 @@
 //! stopped. It answers only its own page: a page from another site that the user has open must not
 //! be able to trigger a fault, or to read or write a key.
 
-use std::convert::Infallible;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -57,7 +56,7 @@ async fn accept(listener: TcpListener, demo: Arc<Demo>) {
         let demo = demo.clone();
         let service = hyper::service::service_fn(move |request| {
             let demo = demo.clone();
-            async move { Ok::<_, Infallible>(answer(demo, request).await) }
+            async move { Ok::<_, !>(answer(demo, request).await) }
         });
         let mut server = hyper::server::conn::http1::Builder::new();
         // An error means that the browser has left.

@@ -3,7 +3,6 @@
 //! No request lists the objects. Their names are random, so one cluster cannot find the
 //! object of another.
 
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -105,7 +104,7 @@ impl Service {
             let service = self.clone();
             async move {
                 let response = service.clone().answer(request).await;
-                Ok::<_, Infallible>(response.unwrap_or_else(|error| service.refuse(&error)))
+                Ok::<_, !>(response.unwrap_or_else(|error| service.refuse(&error)))
             }
         });
         let mut server = hyper::server::conn::http1::Builder::new();

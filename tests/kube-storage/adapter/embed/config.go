@@ -18,6 +18,8 @@ type Config struct {
 	WatchProgressNotifyInterval time.Duration
 	// UnsafeNoFsync permits the server to skip syncs. Synod accepts the flag, and syncs regardless.
 	UnsafeNoFsync bool
+	// QuotaBackendBytes limits the size of the store. Zero selects the server's default.
+	QuotaBackendBytes int64
 
 	// The next six settings must describe a single member without TLS. The rig chooses that member's name and ports
 	// itself, because it can reserve the ports against other processes. The tests get the address from ClientURLs.
@@ -84,6 +86,9 @@ func (config *Config) flags() ([]string, error) {
 	}
 	if config.WatchProgressNotifyInterval != 0 {
 		flags = append(flags, "--watch-progress-notify-interval="+config.WatchProgressNotifyInterval.String())
+	}
+	if config.QuotaBackendBytes != 0 {
+		flags = append(flags, fmt.Sprintf("--quota-backend-bytes=%d", config.QuotaBackendBytes))
 	}
 	return flags, nil
 }
