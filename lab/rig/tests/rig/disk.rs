@@ -26,7 +26,12 @@ const CASES: &[(&str, &[&str])] = &[
     ),
     ("pwrite(a, b'12', 4095)", &["a=old", "a=old_*40921", "a=old_*409212", "a=old_*40932"]),
     ("write(open('a', O_WRONLY | O_DSYNC), b'new')", &["a=new"]),
-    ("pwritev(a, [b'new'], 0, RWF_DSYNC)", &["a=new"]),
+    // Some builds of Python lack `pwritev2`. The last argument is `RWF_DSYNC`.
+    (
+        "from ctypes import *; data = create_string_buffer(b'new')\n\
+         assert CDLL(None).pwritev2(a, (c_size_t * 2)(addressof(data), 3), 1, c_long(0), 2) == 3",
+        &["a=new"],
+    ),
     ("write(open('a', O_WRONLY | O_TRUNC), b'x')", &["a=old", "a=", "a=x"]),
     ("posix_fallocate(a, 0, 9000); fsync(a); ftruncate(a, 1)", &["a=old_*8997", "a=o"]),
     ("m = mmap(a, 3); m[:] = b'new'; m.flush(); m[:] = b'bad'", &["a=new", "a=bad"]),
