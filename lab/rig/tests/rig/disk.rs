@@ -26,10 +26,10 @@ const CASES: &[(&str, &[&str])] = &[
     ),
     ("pwrite(a, b'12', 4095)", &["a=old", "a=old_*40921", "a=old_*409212", "a=old_*40932"]),
     ("write(open('a', O_WRONLY | O_DSYNC), b'new')", &["a=new"]),
-    // Some builds of Python lack `pwritev2`. The last argument is `RWF_DSYNC`.
+    // The last argument is `RWF_DSYNC`.
     (
-        "from ctypes import *; data = create_string_buffer(b'new')\n\
-         assert CDLL(None).pwritev2(a, (c_size_t * 2)(addressof(data), 3), 1, c_long(0), 2) == 3",
+        "data = create_string_buffer(b'new')\n\
+         assert libc.pwritev2(a, (c_size_t * 2)(addressof(data), 3), 1, c_long(0), 2) == 3",
         &["a=new"],
     ),
     ("write(open('a', O_WRONLY | O_TRUNC), b'x')", &["a=old", "a=", "a=x"]),
@@ -68,7 +68,8 @@ const CASES: &[(&str, &[&str])] = &[
     ("mkdir('d'); sync(); rmdir('d'); link('a', 'b')", &["a=old d/()", "a=old", "a=old b=old"]),
     ("write(a, b'new'); link('a', 'b'); fsync(open('b', 0))", &["a=new b=new"]),
     (
-        "b = new('b'); fsync(b); copy_file_range(b, a, 1 << 40, 0); chmod('a', 0o400)",
+        "b = new('b'); fsync(b); lseek(b, 0, 0)\n\
+         assert libc.copy_file_range(b, None, a, None, c_size_t(1 << 40), 0) == 3; chmod('a', 0o400)",
         &["a=old b=new", "a=new b=new"],
     ),
 ];
@@ -124,8 +125,9 @@ impl Node {
     }
 
     fn start(&self, calls: &str) -> Process {
+        // `libc` is for the calls that some builds of Python lack.
         let script = format!(
-            "from posix import *\nfrom mmap import mmap\n\
+            "from ctypes import *\nfrom posix import *\nfrom mmap import mmap\nlibc = CDLL(None)\n\
              def new(name): file = open(name, O_RDWR | O_CREAT); write(file, b'new'); return file\n\
              def errno(call, *arguments):\n try: call(*arguments)\n except OSError as error: return error.errno\n\
              a = open('a', O_RDWR)\n{calls}"
