@@ -27,6 +27,8 @@ def write_image(archive: Path, tags: list[str], programs: dict[str, Path]) -> No
         files |= {library: Path(library) for library in re.findall(r"/\S+", linked)}
         if linked:
             files["/lib64/ld-linux-x86-64.so.2"] = Path("/lib64/ld-linux-x86-64.so.2")
+            # The loader needs its cache to find a library outside its default directories.
+            files["/etc/ld.so.cache"] = Path("/etc/ld.so.cache")
     layer = io.BytesIO()
     with tarfile.open(fileobj=layer, mode="w", dereference=True) as tar:
         for target, source in files.items():
