@@ -23,11 +23,11 @@ test:
 ci:
     .ci/run
 
-# The checks that a release must pass; or `long`, `benchmarks`, or a name from `just prove --list` (prove/README.md).
+# The checks that a release must pass; or `long`, `benchmarks`, or a name from `just prove --list` (tools/prove/README.md).
 prove *names:
-    @python3 -m prove {{names}}
+    @python3 -m tools.prove {{names}}
 
-# The tests that read other projects' public test files, from a directory laid out as testdata/README.md says.
+# The tests that read other projects' public test files, from a directory laid out as tests/data/README.md says.
 oracles directory:
     .ci/oracles {{quote(directory)}}
 
@@ -40,9 +40,9 @@ lint:
 golden:
     SYNOD_UPDATE=1 cargo test --workspace --test protocols golden::
 
-# Generate the certificate chains again, and record which of them etcd admits (testdata/etcd/certificates); `programs` is a directory with etcd 3.7.4.
+# Generate the certificate chains again, and record which of them etcd admits (tests/data/etcd/certificates); `programs` is a directory with etcd 3.7.4.
 record-certificates programs:
-    testdata/etcd/certificates/generate > testdata/etcd/certificates/chains.json
+    tests/data/etcd/certificates/generate > tests/data/etcd/certificates/chains.json
     SYNOD_UPDATE=1 SYNOD_ETCD="$(realpath {{programs}})" cargo test --workspace --test cli tls::matrix::the_record_is_etcds -- --ignored
 
 # Write the tables of docs/reference/limits.md from the limits in the sources.
@@ -62,9 +62,9 @@ sqlite *flags:
     cargo build --release --package replicated-sqlite
     bench/sqlite target/release/replicated-sqlite {{flags}}
 
-# One fuzz target for so long (fuzz/fuzz_targets). Needs `cargo install cargo-fuzz` and a C++ compiler; no nightly.
+# One fuzz target for so long (tools/fuzz/fuzz_targets). Needs `cargo install cargo-fuzz` and a C++ compiler; no nightly.
 fuzz target seconds="60":
-    fuzz/run {{seconds}} {{target}}
+    tools/fuzz/run {{seconds}} {{target}}
 
 # Record what etcdctl prints, for the comparison in the tests; `programs` is a directory with etcd and etcdctl 3.7.4.
 record-etcdctl programs:
@@ -72,11 +72,11 @@ record-etcdctl programs:
 
 # Record what a real etcd does with every key of its configuration file; the tests replay it. Needs that etcd's source in Go's module cache.
 config-keys etcd:
-    testdata/etcd/record-config-keys {{etcd}} "$(go env GOMODCACHE)"
+    tests/data/etcd/record-config-keys {{etcd}} "$(go env GOMODCACHE)"
 
 # The static binary, the Debian package, the images and the chart, each tested, in target/release-VERSION (packages/README.md).
 release:
-    @python3 -m prove --again release
+    @python3 -m tools.prove --again release
 
 # Packages the library and the checker into target/package, and builds each from its package. Publishes nothing.
 package *flags:

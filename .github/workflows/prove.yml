@@ -15,7 +15,7 @@ concurrency: prove
 
 jobs:
   prove:
-    # The checks need root, an idle machine and more time than a hosted runner gives: see prove/README.md.
+    # The checks need root, an idle machine and more time than a hosted runner gives: see tools/prove/README.md.
     # Until that runner has been set up, the variable is missing, and the job would wait in the queue.
     if: vars.SYNOD_ETCD != ''
     runs-on: [self-hosted, prove]
@@ -31,7 +31,7 @@ jobs:
           fetch-depth: 0
       - run: |
           read -ra parts <<<"$PARTS"
-          python3 -m prove "${parts[@]}"
+          python3 -m tools.prove "${parts[@]}"
       - if: always()
         uses: actions/upload-artifact@v4
         with:

@@ -1,4 +1,4 @@
-//! Today's server opens the files that release 0.3 wrote. `testdata/README.md` says how they were
+//! Today's server opens the files that release 0.3 wrote. `tests/data/README.md` says how they were
 //! made.
 //!
 //! The expected values are those that release 0.3 reported just before it stopped.
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::common::{CallError, Cluster, Member, Process, base64, synod, until};
 
 fn fixture(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/release-0.3/store").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data/release-0.3/store").join(name)
 }
 
 /// Copies a fixture's directory with everything in it.

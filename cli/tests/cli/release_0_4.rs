@@ -1,4 +1,4 @@
-//! Today's program opens the files that release 0.4 wrote. `testdata/README.md` says how they were
+//! Today's program opens the files that release 0.4 wrote. `tests/data/README.md` says how they were
 //! made.
 //!
 //! The expected values are those that release 0.4 reported just before it stopped.
@@ -20,7 +20,7 @@ const LEASE_ID: i64 = 7_884_573_692_117_666_016;
 const HASH: u32 = 1_580_804_563;
 
 fn fixture(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/release-0.4").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data/release-0.4").join(name)
 }
 
 /// Prepares a cluster with copies of the data directories in a fixture.

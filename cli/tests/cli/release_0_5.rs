@@ -1,4 +1,4 @@
-//! Today's program opens the files that release 0.5 wrote. `testdata/README.md` says how they were
+//! Today's program opens the files that release 0.5 wrote. `tests/data/README.md` says how they were
 //! made.
 //!
 //! The expected values are those that release 0.5 reported just before it stopped.
@@ -25,7 +25,7 @@ const REVISION: i64 = 304;
 const HASH: u32 = 3_413_309_494;
 
 fn fixture(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/release-0.5").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data/release-0.5").join(name)
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Recorded sessions of 700 requests each (`testdata/etcd`), with the responses of a real etcd,
+//! Recorded sessions of 700 requests each (`tests/data/etcd`), with the responses of a real etcd,
 //! HashKV included: ours are the same.
 
 use std::path::Path;
@@ -10,7 +10,7 @@ use crate::common::{CallError, Client, Cluster, number};
 /// Every response equals the recorded one.
 #[test]
 fn every_recorded_answer_is_ours() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/etcd/transcripts");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data/etcd/transcripts");
     let mut replayed = 0;
     for entry in std::fs::read_dir(&folder).expect("the transcripts").flatten() {
         let cluster = Cluster::start(1, &[]);

@@ -1,4 +1,4 @@
-//! webpki's verdicts on the chains of `testdata/etcd/certificates/`, against etcd's and AWS-LC's.
+//! webpki's verdicts on the chains of `tests/data/etcd/certificates/`, against etcd's and AWS-LC's.
 
 use rustls::pki_types::UnixTime;
 use rustls::pki_types::pem::PemObject;
@@ -11,7 +11,7 @@ use crate::validation::webpki;
 use crate::{names, x509};
 
 fn read(name: &str) -> String {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testdata/etcd/certificates");
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/etcd/certificates");
     std::fs::read_to_string(format!("{directory}/{name}")).expect(name)
 }
 

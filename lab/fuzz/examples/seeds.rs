@@ -76,7 +76,8 @@ fn main() -> io::Result<()> {
 }
 
 fn seed(target: &str, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus").join(target);
+    let directory =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tools/fuzz/corpus").join(target);
     fs::create_dir_all(&directory)?;
     fs::write(directory.join(name), bytes)
 }

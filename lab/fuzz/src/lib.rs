@@ -1,7 +1,7 @@
 //! Entry points of the fuzz targets: arbitrary bytes into everything that decodes bytes.
 //!
 //! Each function accepts any input and panics only on a bug: a decoder returns a value or an error,
-//! and a decoded value is usable. The crate in `fuzz/` only connects them to libFuzzer
+//! and a decoded value is usable. The crate in `tools/fuzz/` only connects them to libFuzzer
 //! (`just fuzz TARGET SECONDS`), and `tests/fuzz/corpus.rs` runs them without it. Entry points that
 //! need private items are in the `fuzzing` module of the crate that they test.
 //!

@@ -55,7 +55,7 @@ async fn cluster(secure: impl Fn(u64, Config) -> Config) -> Result<Vec<bool>, Bo
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), BoxError> {
     let chains =
-        concat!(env!("CARGO_MANIFEST_DIR"), "/../../testdata/etcd/certificates/chains.json");
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/etcd/certificates/chains.json");
     let chains: serde_json::Value = serde_json::from_slice(&std::fs::read(chains)?)?;
     let directory = tempfile::tempdir()?;
     let file = |name: &str| {

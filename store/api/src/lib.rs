@@ -1,6 +1,6 @@
 //! The etcd v3 API as Rust types: messages, methods, and descriptors for reflection.
 //!
-//! The messages are generated from `proto/*.proto` by `just protobuf`. [`Method`] is the
+//! The messages are generated from `store/api/proto/*.proto` by `just protobuf`. [`Method`] is the
 //! table of all RPCs: gRPC path, REST paths, and whether they stream. No service is generated:
 //! server and client dispatch all methods in one place each.
 

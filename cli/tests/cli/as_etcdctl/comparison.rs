@@ -1,6 +1,6 @@
 //! Synod under the name `etcdctl`, compared with the recorded output of etcdctl 3.7.4.
 //!
-//! The files are in `testdata/etcd/etcdctl/`: `script.txt` has the command lines, `recorded.jsonl`
+//! The files are in `tests/data/etcd/etcdctl/`: `script.txt` has the command lines, `recorded.jsonl`
 //! and `commands.txt` are written by `just record-etcdctl`, and `differences.txt` lists the
 //! accepted differences.
 
@@ -20,7 +20,7 @@ const FORMATS: [&str; 8] =
 const STREAMS: [&str; 3] = ["stdout", "stderr", "status"];
 
 fn path(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/etcd/etcdctl").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data/etcd/etcdctl").join(name)
 }
 
 fn read(name: &str) -> String {

@@ -1,4 +1,4 @@
-//! Runs `testdata/etcd/etcdctl/script.txt` with etcd's programs or with Synod; that file describes
+//! Runs `tests/data/etcd/etcdctl/script.txt` with etcd's programs or with Synod; that file describes
 //! the syntax.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Every key of etcd's configuration file, in the forms that `testdata/etcd/record-config-keys`
+//! Every key of etcd's configuration file, in the forms that `tests/data/etcd/record-config-keys`
 //! tried with a real etcd: Synod starts with the same files, knows every key, and reads the same
 //! values.
 
@@ -117,7 +117,7 @@ fn difference(bases: &Value, row: &Value) -> Option<String> {
 /// Synod differs from etcd in the listed forms, and in no others.
 #[test]
 fn every_key_is_treated_as_etcd_treats_it() {
-    let record = include_str!("../../../../testdata/etcd/config-keys.jsonl");
+    let record = include_str!("../../../../tests/data/etcd/config-keys.jsonl");
     let rows: Vec<Value> =
         record.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
     let (head, rows) = rows.split_first().expect("a head");

@@ -1,4 +1,4 @@
-//! The certificate chains of `testdata/etcd/certificates/`, and what a running member does with one
+//! The certificate chains of `tests/data/etcd/certificates/`, and what a running member does with one
 //! of them.
 
 use std::fs;
@@ -20,7 +20,7 @@ use super::use_https;
 use crate::common::{Client, Cluster, PATIENCE, until};
 
 pub(crate) fn directory() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/etcd/certificates")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data/etcd/certificates")
 }
 
 static CHAINS: LazyLock<Value> = LazyLock::new(|| {

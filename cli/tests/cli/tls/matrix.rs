@@ -1,4 +1,4 @@
-//! Synod against etcd's recorded answers, for every chain of `testdata/etcd/certificates/generate`:
+//! Synod against etcd's recorded answers, for every chain of `tests/data/etcd/certificates/generate`:
 //! presented at the client port, presented at the peer port, and presented by a peer that the
 //! member dials. `just record-certificates` records them.
 

@@ -142,7 +142,7 @@ fn oracle_confchange_tables_of_etcd() {
     assert!(cases > 50, "only {cases} cases were found in {}", directory.display());
 }
 
-/// The directory of public test files, laid out as `testdata/README.md` describes.
+/// The directory of public test files, laid out as `tests/data/README.md` describes.
 fn oracles() -> PathBuf {
     std::env::var_os("SYNOD_ORACLES")
         .expect("SYNOD_ORACLES names the directory of public test files")

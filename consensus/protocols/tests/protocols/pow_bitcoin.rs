@@ -12,7 +12,7 @@ use synod_protocols::pow::{
     retarget, target_of, work_of,
 };
 
-/// The directory of public test files, laid out as `testdata/README.md` describes.
+/// The directory of public test files, laid out as `tests/data/README.md` describes.
 fn oracles() -> PathBuf {
     std::env::var_os("SYNOD_ORACLES")
         .expect("SYNOD_ORACLES names the directory of public test files")

@@ -1,6 +1,6 @@
 //! The checker avoids the mistakes that users have reported of similar checkers.
 //!
-//! `testdata/checker` has a history for each such report. Its table `expected.tsv` has a heading,
+//! `tests/data/checker` has a history for each such report. Its table `expected.tsv` has a heading,
 //! and then a row for each file: the name, a description, and the correct verdict in words.
 
 use std::path::Path;
@@ -22,7 +22,7 @@ const SAYS: [(&str, &[&str]); 5] = [
 /// Each case gets the verdict that `expected.tsv` gives it, or is refused if the table says so.
 #[test]
 fn every_case_is_judged_rightly() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/checker");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/checker");
     let table = std::fs::read_to_string(directory.join("expected.tsv")).expect("the cases");
     let mut judged = 0;
     for line in table.lines().skip(1) {

@@ -1,5 +1,5 @@
 //! The ladder, each algorithm by itself, and brute force all give the recorded verdicts of
-//! `testdata/causal`.
+//! `tests/data/causal`.
 //!
 //! The files have the five examples of Bouajjani et al. (POPL'17), a thousand small histories, and
 //! four further examples. They also record whether the last reads of all processes agree on each

@@ -36,9 +36,9 @@ const MESSAGES: [(&str, Entry); 7] = [
 const CLIENTS: [(&str, Entry); 3] =
     [("json", front::json), ("connection", front::connection), ("http2", http2::header_blocks)];
 
-/// The sorted entries of a directory under `fuzz/`.
+/// The sorted entries of a directory under `tools/fuzz/`.
 fn entries(directory: &str) -> Vec<PathBuf> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz").join(directory);
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tools/fuzz").join(directory);
     let files =
         fs::read_dir(&directory).unwrap_or_else(|error| panic!("{}: {error}", directory.display()));
     let mut paths: Vec<PathBuf> =

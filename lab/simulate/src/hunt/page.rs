@@ -92,7 +92,7 @@ impl Hunt {
     }
 }
 
-/// The sentence that counts the findings. `prove/register.toml` has a pattern for it.
+/// The sentence that counts the findings. `tools/prove/register.toml` has a pattern for it.
 fn tally(findings: &[Finding]) -> String {
     let all = findings.len();
     let found = findings.iter().filter(|finding| finding.is_found()).count();

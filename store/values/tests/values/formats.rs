@@ -1,4 +1,4 @@
-//! Both formats of files, with the sizes that a member uses. `testdata/README.md` describes the
+//! Both formats of files, with the sizes that a member uses. `tests/data/README.md` describes the
 //! fixtures.
 
 use std::io;
@@ -17,12 +17,12 @@ const COUNT: i64 = 200;
 struct Fixture(&'static [u8], &'static [u8]);
 
 const FORMAT_1: Fixture = Fixture(
-    include_bytes!("../../../../testdata/values/format-1/values"),
-    include_bytes!("../../../../testdata/values/format-1/table"),
+    include_bytes!("../../../../tests/data/values/format-1/values"),
+    include_bytes!("../../../../tests/data/values/format-1/table"),
 );
 const FORMAT_2: Fixture = Fixture(
-    include_bytes!("../../../../testdata/values/format-2/values"),
-    include_bytes!("../../../../testdata/values/format-2/table"),
+    include_bytes!("../../../../tests/data/values/format-2/values"),
+    include_bytes!("../../../../tests/data/values/format-2/table"),
 );
 
 impl Fixture {

@@ -8,7 +8,7 @@ from .register import Failure
 # The manual and the results are not code. So a commit that only records results, or edits a page, has the same code as its parent.
 CODE = [".", ":!docs", ":!*.md"]
 # The code that can change a benchmark's figures: the programs and the scripts that measure them.
-MEASURED_CODE = [*CODE, ":!prove", ":!xtask", ":!.ci", ":!.github", ":!justfile", ":!*/tests/*"]
+MEASURED_CODE = [*CODE, ":!tools", ":!.ci", ":!.github", ":!justfile", ":!*/tests/*"]
 
 
 def git(root: Path, *arguments: str) -> str:

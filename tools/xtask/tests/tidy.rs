@@ -14,7 +14,7 @@ use serde_json::Value;
 
 /// The top-level directories with crates, lowest first. A crate depends only on its own group and
 /// on lower ones.
-const GROUPS: [&str; 6] = ["consensus", "examples", "store", "lab", "cli", "xtask"];
+const GROUPS: [&str; 6] = ["consensus", "examples", "store", "lab", "cli", "tools"];
 
 /// Crates that get time and I/O by argument, so that the simulator can run them. They depend only
 /// on one another.
@@ -31,7 +31,7 @@ const SHARED: &[&str] = &["flow"];
 const LINES_MAX: usize = 800;
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace").to_path_buf()
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the workspace").to_path_buf()
 }
 
 fn output(command: &mut Command) -> String {

@@ -2,7 +2,7 @@
 //! `..._MIN`, and every such field that a `Default` fills in, with its value for people and its doc
 //! comment.
 //!
-//! A limit is listed unless `xtask/internal-limits.txt` names it. That file has no patterns, so a
+//! A limit is listed unless `tools/xtask/internal-limits.txt` names it. That file has no patterns, so a
 //! new limit fails this module's test until it is either on the page or in the file.
 
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ use crate::value::{Value, evaluate};
 pub(crate) const PAGE: &str = "docs/reference/limits.md";
 
 /// The list of bounds that no user meets, from the workspace's root.
-const INTERNAL: &str = "xtask/internal-limits.txt";
+const INTERNAL: &str = "tools/xtask/internal-limits.txt";
 
 const BEGIN: &str = "<!-- generated: limits -->";
 const END: &str = "<!-- end of limits -->";
@@ -233,7 +233,7 @@ fn sources(path: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
     }
     ensure!(
         path.is_file(),
-        "{} does not exist: update TOOLS in xtask/src/limits.rs",
+        "{} does not exist: update TOOLS in tools/xtask/src/limits.rs",
         path.display()
     );
     if path.extension().is_some_and(|it| it == "rs")
@@ -298,7 +298,7 @@ mod tests {
     /// The page says what the code says: neither was changed alone.
     #[test]
     fn the_page_is_up_to_date() {
-        let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+        let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap();
         let page = fs::read_to_string(workspace.join(PAGE)).unwrap();
         let fresh = renewed(workspace, &page).unwrap();
         let old: Vec<_> = page.lines().collect();

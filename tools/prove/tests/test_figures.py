@@ -10,11 +10,11 @@ from contextlib import redirect_stdout
 from pathlib import Path
 from unittest import mock
 
-from prove.figures import LIST, MEMORY, MIB, P99, Figures
-from prove.medians import figure, merge_tables, merge_texts
-from prove.records import Run
+from tools.prove.figures import LIST, MEMORY, MIB, P99, Figures
+from tools.prove.medians import figure, merge_tables, merge_texts
+from tools.prove.records import Run
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 
 
 def kube_run(*rounds: dict[str, object]) -> Run:

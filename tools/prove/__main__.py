@@ -1,4 +1,4 @@
-"""Runs the gate, the long checks or the benchmarks, and renders their results. See prove/README.md."""
+"""Runs the gate, the long checks or the benchmarks, and renders their results. See tools/prove/README.md."""
 
 import argparse
 import signal

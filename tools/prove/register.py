@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-REGISTER = "prove/register.toml"
+REGISTER = "tools/prove/register.toml"
 TIERS = ("gate", "long", "benchmarks")
 
 

@@ -14,8 +14,10 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     let chore = std::env::args().nth(1);
-    let workspace =
-        Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask lies inside the workspace");
+    let workspace = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .nth(2)
+        .expect("xtask lies inside the workspace");
     let done = match chore.as_deref() {
         Some("limits") => limits::write(workspace),
         #[cfg(feature = "protobuf")]

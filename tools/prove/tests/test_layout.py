@@ -2,8 +2,8 @@
 
 import unittest
 
-from prove import layout
-from prove.medians import sum_texts
+from tools.prove import layout
+from tools.prove.medians import sum_texts
 
 
 class LayoutTest(unittest.TestCase):

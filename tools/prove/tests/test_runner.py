@@ -10,11 +10,11 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from prove.checkout import git
-from prove.index import INDEX
-from prove.pages import PAGES
-from prove.records import CHECKS
-from prove.register import REGISTER
+from tools.prove.checkout import git
+from tools.prove.index import INDEX
+from tools.prove.pages import PAGES
+from tools.prove.records import CHECKS
+from tools.prove.register import REGISTER
 
 PAGE = "docs/evidence/page.txt"
 EARLIER = '{"earlier": [{"commit": "0", "date": "2020-01-01", "seconds": 1, "failure": ""}]}'
@@ -74,8 +74,8 @@ class RunnerTest(unittest.TestCase):
     def prove(self, status: int, *arguments: str, **variables: str) -> list[str]:
         """Returns the builds and parts that ran."""
         self.write("target/ran", "")
-        variables |= {"PATH": os.environ["PATH"], "PYTHONPATH": str(Path(__file__).resolve().parents[2])}
-        command = [sys.executable, "-m", "prove", *arguments]
+        variables |= {"PATH": os.environ["PATH"], "PYTHONPATH": str(Path(__file__).resolve().parents[3])}
+        command = [sys.executable, "-m", "tools.prove", *arguments]
         ran = subprocess.run(command, cwd=self.root, env=variables, capture_output=True, text=True, check=False)
         self.output = ran.stdout + ran.stderr
         self.assertEqual(ran.returncode, status, self.output)

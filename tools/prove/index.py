@@ -13,8 +13,8 @@ INDEX = "docs/evidence/README.md"
 HEAD = """# Evidence
 
 This page lists what Synod claims, and the last result of each check and [benchmark](#benchmarks). **A result belongs to the commit beside it**, and says
-nothing about later commits. To test the commit that you have, run [`just prove NAME`](../../prove/README.md) with the name beside the result.
-[The register](../../prove/register.toml) has the scripts, and [the records](results.json) have each check's result and duration."""
+nothing about later commits. To test the commit that you have, run [`just prove NAME`](../../tools/prove/README.md) with the name beside the result.
+[The register](../../tools/prove/register.toml) has the scripts, and [the records](results.json) have each check's result and duration."""
 CHECKS = """## Checks
 
 A check has passed unless it is marked as failed or not run. A result with several names is their sum.

@@ -4,7 +4,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from prove import host
+from tools.prove import host
 
 
 class HostTest(unittest.TestCase):

@@ -5,9 +5,9 @@ import subprocess
 import unittest
 from pathlib import Path
 
-from prove import output, pages, records, register
+from tools.prove import output, pages, records, register
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 PARTS = register.load(ROOT)
 
 
@@ -45,11 +45,11 @@ class RegisterTest(unittest.TestCase):
                 subprocess.run(["bash", "-n", "-c", part.command], check=True)
                 variables = set(re.findall(r"\$(SYNOD\w*)", part.command))
                 self.assertLessEqual(variables, {need.variable for need in part.needs})
-                for path in re.findall(r"(?<!/)\b(?:bench|packages|examples|fuzz|lab)/[\w./-]+", part.command):
+                for path in re.findall(r"(?<!/)\b(?:bench|packages|examples|tools|lab)/[\w./-]+", part.command):
                     self.assertTrue((ROOT / path).exists(), path)
 
     def test_parts_that_the_manual_cites_exist(self) -> None:
-        trees = ["bench", "cli", "consensus", "docs", "examples", "lab", "prove", "store", "testdata"]
+        trees = ["bench", "cli", "consensus", "docs", "examples", "lab", "store", "tests/data", "tools/prove"]
         files = [*ROOT.glob("*.md"), *(path for tree in trees for path in (ROOT / tree).rglob("*") if path.is_file())]
         cited = [names for file in files for names in re.findall(rb"`just prove((?: [a-z][a-z0-9.-]*)+)`", file.read_bytes())]
         self.assertTrue(register.select(PARTS, b"".join(cited).decode().split()))

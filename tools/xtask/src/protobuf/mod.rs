@@ -1,4 +1,4 @@
-//! Keeps the generated code of `synod-api` in step with `proto/`.
+//! Keeps the generated code of `synod-api` in step with `store/api/proto/`.
 //!
 //! The code is committed, so that neither a build nor the tests compile a protobuf compiler. The
 //! generator, behind the feature `protobuf`, records checksums of what it read and wrote. A test
@@ -14,8 +14,8 @@ use std::path::Path;
 use anyhow::Result;
 use sha2::{Digest, Sha256};
 
-const SOURCES: &str = "proto";
-const GENERATOR: &str = "xtask/src/protobuf/generate.rs";
+const SOURCES: &str = "store/api/proto";
+const GENERATOR: &str = "tools/xtask/src/protobuf/generate.rs";
 const GENERATED: &str = "store/api/src/gen";
 const CHECKSUMS: &str = "store/api/gen.sha256";
 
@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn the_generated_code_is_current() {
-        let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+        let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap();
         let recorded = fs::read_to_string(workspace.join(CHECKSUMS)).unwrap();
         let is_current = recorded == checksums(workspace).unwrap();
         assert!(is_current, "{GENERATED} does not match {SOURCES}/: run `just protobuf`");

@@ -1,1 +1,0 @@
-"""Quick tests of the runner and of the register: `python3 -m unittest discover -s prove -t .`."""
