@@ -12,6 +12,7 @@ mod common;
 
 #[cfg(target_os = "linux")]
 mod abuse;
+mod access;
 mod as_etcdctl;
 #[cfg(feature = "lab")]
 mod attack;
@@ -29,6 +30,7 @@ mod claims;
 mod crash;
 mod ctl;
 mod dashboard;
+mod defaults;
 #[cfg(feature = "lab")]
 mod demo;
 mod drop_in;
@@ -90,5 +92,6 @@ mod tls;
 mod tour;
 mod traces;
 mod transcripts;
+mod undo;
 mod unix_clients;
 mod unix_peers;

@@ -1,0 +1,1 @@
+//! Under default settings, nobody gets in without credentials.

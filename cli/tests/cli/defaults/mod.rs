@@ -1,0 +1,1 @@
+//! Under default settings, nothing is lost and no answer is false.

@@ -1,0 +1,1 @@
+//! `synod history` and `synod undo`.
