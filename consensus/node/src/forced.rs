@@ -35,6 +35,12 @@ impl ForcedRecovery {
         })
     }
 
+    /// Whether the last recovery has left other members behind.
+    #[must_use]
+    pub fn has_dropped_members(&self) -> bool {
+        !self.dropped.is_empty()
+    }
+
     /// Records whether a start that forces nothing has asked to. This must precede the opening of
     /// the log, so that even a start that fails there makes the next request a new request.
     ///

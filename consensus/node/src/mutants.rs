@@ -42,6 +42,16 @@ synod_core::thread_mutants! {
     SilenceMeansAbsence,
     /// The only founder creates its cluster while a caller has yet to introduce itself.
     IgnoresUnknownCaller,
+    /// A founder creates a cluster although the volume in the machine's record is not mounted.
+    IgnoresAbsentVolume,
+    /// The only founder creates a cluster although the machine's record shows that it has grown.
+    IgnoresRecordedPeers,
+    /// A founder creates a cluster beside its own data in another directory.
+    IgnoresNearbyData,
+    /// A founder creates a cluster before its bucket has answered.
+    FoundsWithoutBucket,
+    /// A request to restore that was left in the configuration hides a newer backup.
+    RestoresOverBackup,
     /// A restarted majority waits 30 s for a dead machine.
     WaitsLongForSilence,
     /// An added member waits for a dead machine as long as a founder does.

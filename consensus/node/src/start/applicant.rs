@@ -49,23 +49,25 @@ impl Start {
     }
 
     /// Restores a continuous backup once all founders agree, unless the cluster exists.
-    pub(super) fn agree_on_restore(&self, chooses: bool, evidence: &Evidence) -> Step {
+    pub(super) fn agree_on_restore(&mut self, chooses: bool, evidence: &Evidence) -> Decision {
         use PeerReport::{AwaitsAdded, AwaitsFounder, HasRun, NotListed};
         if !self.has_listened(evidence) {
-            return Step::Wait(Obstacle::Listening);
+            return Ok(Step::Wait(Obstacle::Listening));
         }
         let reports = self.reports(&panel(evidence), evidence);
         if reports.iter().any(|report| matches!(report, HasRun | NotListed | AwaitsAdded)) {
-            Step::SkipRestore
-        } else if !all_vouch(&reports) {
-            Step::Wait(Obstacle::FoundersMissing)
-        } else if reports.contains(&AwaitsFounder) {
-            Step::Restore(RestoredState::EarlierChoice)
-        } else if chooses {
-            Step::Restore(RestoredState::OwnChoice)
-        } else {
-            Step::Restore(RestoredState::AwaitedChoice)
+            return Ok(Step::SkipRestore);
         }
+        if !all_vouch(&reports) {
+            return Ok(Step::Wait(Obstacle::FoundersMissing));
+        }
+        // The other founders have restored already, so the newest backup may be their own.
+        if reports.contains(&AwaitsFounder) {
+            self.check_machine()?;
+            return Ok(Step::Restore(RestoredState::EarlierChoice));
+        }
+        let state = if chooses { RestoredState::OwnChoice } else { RestoredState::AwaitedChoice };
+        self.unless_cluster_has_existed(Step::Restore(state), evidence)
     }
 
     /// What each peer says about this process.

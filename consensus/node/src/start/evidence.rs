@@ -30,8 +30,8 @@ pub struct Evidence {
     pub has_unknown_caller: bool,
     /// Who can dial this process; `None` if it has no open peer port.
     pub reach: Option<Reach>,
-    /// Whether the backup holds an earlier copy of the configured cluster; `None` until the step
-    /// `CheckBackup` is done.
+    /// Whether the backup holds a state of the configured cluster that this start would not bring
+    /// back; `None` until the bucket has answered.
     pub has_earlier_backup: Option<bool>,
     /// The leader's reply, if the last step was `Apply`.
     pub reply: Option<Reply>,

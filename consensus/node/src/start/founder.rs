@@ -1,22 +1,20 @@
 //! A founder without data, which cannot be replaced.
 //!
 //! As in etcd, it does not wait for founders that are down. It starts unless something shows that
-//! it has run before: another founder's answer, a member that dials it, or the cluster's backup.
+//! it has run before: another founder's answer, a member that dials it, or what `existence` finds.
 
 use std::time::Duration;
 
 use super::evidence::{Answer, ClusterView, Evidence, Panel, Peer, Source};
-use super::inputs::{Contents, Entry, Force, Restore};
+use super::inputs::{Entry, Restore};
 use super::steps::{Decision, Obstacle, Refusal, RestoredState, Step, wait_before};
 use super::{Start, joiner};
-use crate::timers::{BRIEF_SILENCE_MAX, LONG_SILENCE_MAX};
+use crate::timers::LONG_SILENCE_MAX;
 use crate::vacancy::overlap;
 use crate::{Caller, PeerReport};
 
 /// How long a founder that dials this process gets to answer it too, which tells more.
 const ANSWER_AFTER_CALL: Duration = Duration::from_millis(200);
-/// How long a founder that has found a backup waits for the other founders to show that it is theirs.
-const CLAIM_OF_BACKUP: Duration = Duration::from_millis(2500);
 
 impl Start {
     pub(super) fn found(&mut self, evidence: &Evidence) -> Decision {
@@ -41,7 +39,7 @@ impl Start {
 
         let keeps_votes = !self.request.may_lose_disk;
         // The only founder has nobody to ask. But if its cluster has grown, the others dial it.
-        if keeps_votes && founders.is_empty() && self.request.force == Force::No {
+        if keeps_votes && founders.is_empty() {
             let expects =
                 |caller: &Caller| caller.report(self.request.identity) == PeerReport::HasRun;
             if let Some(caller) = evidence.callers.iter().position(expects) {
@@ -60,39 +58,13 @@ impl Start {
         self.create(evidence)
     }
 
-    /// The last check before a founder's first run. If all members lose their disks, only the
-    /// backup shows that the cluster has existed.
+    /// Creates the cluster, empty or from a file.
     pub(super) fn create(&mut self, evidence: &Evidence) -> Decision {
-        let request = self.request;
-        if request.restore == Restore::File {
-            return Ok(Step::Restore(RestoredState::OwnChoice));
-        }
-        if !request.has_backup || request.force != Force::No || self.contents != Contents::Empty {
-            return Ok(Step::Create);
-        }
-        let founders = Panel::listed(evidence, LONG_SILENCE_MAX);
-        let Some(has_earlier_backup) = evidence.has_earlier_backup else {
-            // A silent bucket and silent peers share one wait. But the bucket is asked last, and
-            // must get a moment even if the peers have used that wait up.
-            let silence_max =
-                if founders.is_empty() { BRIEF_SILENCE_MAX } else { LONG_SILENCE_MAX };
-            let rest = silence_max.saturating_sub(evidence.waited);
-            return Ok(Step::CheckBackup(rest.max(silence_max / 5)));
+        let founding = match self.request.restore {
+            Restore::File => Step::Restore(RestoredState::OwnChoice),
+            _ => Step::Create,
         };
-        // This founder may only be late. But a founder that merely runs is no proof of that: it may
-        // have started while the bucket did not answer.
-        let is_late = founders.find(|view| self.is_own_cluster(view) && view.has_data).is_some();
-        if !has_earlier_backup || is_late {
-            return Ok(Step::Create);
-        }
-        let found_after = *self.backup_found_after.get_or_insert(evidence.waited);
-        if !founders.is_empty() && evidence.waited < found_after + CLAIM_OF_BACKUP {
-            return Ok(Step::Wait(Obstacle::NoMemberAnswers));
-        }
-        if founders.awaits_answer() {
-            return wait_before("refusing to start");
-        }
-        Err(Refusal::EarlierBackup)
+        self.unless_cluster_has_existed(founding, evidence)
     }
 
     /// Whether this is a cluster whose creation the configuration does not describe.

@@ -86,7 +86,26 @@ pub enum Restore {
     },
 }
 
-/// What the operator asks for.
+/// What the machine remembers of an earlier member in this data directory, with the same token.
+/// The record lies outside the directory, so it outlives the volume.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MachineRecord {
+    /// Whether the volume that held the directory is not mounted now.
+    pub is_volume_absent: bool,
+    /// Whether that member had peers that the configuration does not list.
+    pub has_unlisted_peers: bool,
+    /// Whether that member's configuration had the same request to restore.
+    pub had_same_restore: bool,
+}
+
+/// This member's data, in a directory that is easily confused with the configured one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NearbyMember {
+    /// Whether that directory was created from a backup.
+    pub is_restored: bool,
+}
+
+/// What the operator asks for, and what the machine shows outside the data directory.
 #[derive(Clone, Copy, Debug)]
 pub struct Request {
     /// The member and the cluster: those of the directory, or else of the configuration.
@@ -106,6 +125,10 @@ pub struct Request {
     pub awaits_scaling: bool,
     /// Whether the cluster has a continuous backup, which outlives the loss of all disks.
     pub has_backup: bool,
+    /// The machine's record, if it has one for this directory and this token.
+    pub record: Option<MachineRecord>,
+    /// The member's data in another directory, if the host has found any.
+    pub nearby: Option<NearbyMember>,
     /// Whether the protocol lets a member continue alone.
     pub can_continue_alone: bool,
     /// Whether the protocol keeps no votes or promises, so that a lost disk is harmless.
@@ -127,6 +150,8 @@ impl Request {
             replaces_itself: false,
             awaits_scaling: false,
             has_backup: false,
+            record: None,
+            nearby: None,
             can_continue_alone: true,
             may_lose_disk: false,
             patience: None,

@@ -10,7 +10,7 @@
 //! |---|---|---|
 //! | has a member | any, including a forced recovery | this file |
 //! | has lost its identity file | any | this file, if the file can be rebuilt |
-//! | has no member | to found a cluster, as etcd does | `founder` |
+//! | has no member | to found a cluster, as etcd does | `founder`, then `existence` |
 //! | has no member | to take an ID that an operator has added | `joiner` |
 //! | has no member | to replace itself, to apply, or to restore a continuous backup | `applicant` |
 //!
@@ -20,6 +20,7 @@
 
 mod applicant;
 mod evidence;
+mod existence;
 mod founder;
 mod inputs;
 mod joiner;
@@ -33,7 +34,9 @@ use synod_core::mutant;
 
 use self::evidence::Panel;
 pub use self::evidence::{Answer, ClusterView, Evidence, Listing, Peer, Reach, Reply, Source};
-pub use self::inputs::{Contents, Entry, Force, Request, Restore, StateFiles};
+pub use self::inputs::{
+    Contents, Entry, Force, MachineRecord, NearbyMember, Request, Restore, StateFiles,
+};
 use self::steps::wait_before;
 pub use self::steps::{Decision, Obstacle, Refusal, RestoredState, Step};
 use crate::mutants::Mutant;
@@ -244,7 +247,7 @@ impl Start {
         }
         match request.restore {
             Restore::Continuous { chooses, .. } if self.contents == Contents::Empty => {
-                Ok(self.agree_on_restore(chooses, evidence))
+                self.agree_on_restore(chooses, evidence)
             }
             _ if self.is_applicant() => self.apply(evidence),
             _ if request.entry == Entry::Join => joiner::join(evidence),

@@ -1,8 +1,6 @@
 //! The results of a decision: the next step, or the reason for a refusal. A `usize` in them is the
 //! position of a peer in the [evidence](super::Evidence).
 
-use std::time::Duration;
-
 use synod_core::NodeId;
 
 /// What the host does next. After `Wait`, `Apply` and `CheckBackup`, and after a `Restore` whose
@@ -13,8 +11,8 @@ pub enum Step {
     Wait(Obstacle),
     /// Ask this leader to admit the process under its new ID.
     Apply(usize),
-    /// Look for an earlier backup of the configured cluster, for at most this long.
-    CheckBackup(Duration),
+    /// Look for an earlier backup of the configured cluster, and ask the peers meanwhile.
+    CheckBackup,
     /// Rebuild the identity file from this member's description, or else from the configuration.
     /// Then begin a new start.
     RebuildIdentity(Option<usize>),
@@ -89,8 +87,14 @@ pub enum Refusal {
         /// Whether that cluster has a member at this process's address.
         is_listed: bool,
     },
-    /// The founder would create an empty cluster beside the backup of that cluster.
+    /// The founder would create a cluster that lacks what the backup of that cluster has.
     EarlierBackup,
+    /// The founder would create a cluster below the mount point of its absent volume.
+    VolumeAbsent,
+    /// The founder would create a cluster without the members that it had before.
+    UnlistedPeers,
+    /// The founder would create a cluster beside its own data.
+    DataNearby,
     /// The identity file is damaged, and cannot be rebuilt.
     IdentityDamaged,
     /// The state machine's files are missing, and no peer runs that could replace them.

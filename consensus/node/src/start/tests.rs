@@ -78,6 +78,16 @@ fn request<'a>(words: impl IntoIterator<Item = &'a str>) -> Request {
             "file" => request.restore = Restore::File,
             "url" => request.restore = Restore::Continuous { digest: 0, chooses: true },
             "backup" => request.has_backup = true,
+            "recorded" => request.record = Some(MachineRecord::default()),
+            "unmounted" => request.record.get_or_insert_default().is_volume_absent = true,
+            "grown" => request.record.get_or_insert_default().has_unlisted_peers = true,
+            "grown-restored" => {
+                let record = request.record.get_or_insert_default();
+                record.has_unlisted_peers = true;
+                record.had_same_restore = true;
+            }
+            "nearby" => request.nearby = Some(NearbyMember { is_restored: false }),
+            "restored-near" => request.nearby = Some(NearbyMember { is_restored: true }),
             "harmless" => request.may_lose_disk = true,
             "cannot-force" => request.can_continue_alone = false,
             other => panic!("no option is called {other}"),
@@ -150,7 +160,7 @@ const TABLE: &str = "
     member     | force cannot-force | absent absent     | Err(ForceUnsupported
     forced     | force              | absent absent     | Ok(Resume
     empty      | force              | absent absent     | Err(ForceWithoutData
-    empty      | force-any backup   | absent absent     | Ok(Create
+    empty      | force-any backup   | absent absent     | Ok(CheckBackup
     no-state   | found              | absent has-run    | Ok(Resume
     no-state   | found              | absent silent     | Ok(Wait(SilentPeers
     no-state   | found              | absent empty      | Err(StateLost
@@ -162,7 +172,7 @@ const TABLE: &str = "
     lost       | replace            | silent leader     | Ok(Apply(1
     lost       | replace            | empty empty       | Ok(Wait(NoMemberAnswers
     lost       | replace            |                   | Err(NobodyToAsk
-    remains    | url backup         | absent absent     | Ok(Create
+    remains    | url backup         | absent absent     | Ok(CheckBackup
     empty      | found              |                   | Ok(Create
     empty      | found              | absent gone       | Ok(Create
     empty      | found              | awaits stranger   | Ok(Create
@@ -174,6 +184,25 @@ const TABLE: &str = "
     empty      | found              | empty restored    | Err(SecondCluster
     empty      | harmless           | silent has-run    | Ok(Create
     empty      | backup             | empty empty       | Ok(CheckBackup
+    empty      | backup             | awaits gone       | Ok(Create
+    empty      | url backup         | empty empty       | Ok(CheckBackup
+    empty      | url backup         | empty awaits      | Ok(Restore(EarlierChoice
+    empty      | file backup        |                   | Ok(CheckBackup
+    empty      | recorded           |                   | Ok(Create
+    empty      | unmounted          |                   | Err(VolumeAbsent
+    empty      | unmounted          | empty absent      | Err(VolumeAbsent
+    empty      | unmounted url      |                   | Err(VolumeAbsent
+    empty      | unmounted replace  | absent leader     | Ok(Apply(1
+    empty      | grown              |                   | Err(UnlistedPeers
+    empty      | grown force-any    |                   | Err(UnlistedPeers
+    empty      | grown replace      |                   | Err(UnlistedPeers
+    empty      | grown replace      | leader!           | Ok(Apply
+    empty      | grown url          |                   | Ok(Restore
+    empty      | grown-restored url |                   | Err(UnlistedPeers
+    empty      | nearby             |                   | Err(DataNearby
+    empty      | nearby url         |                   | Ok(Restore
+    empty      | restored-near url  |                   | Err(DataNearby
+    member     | unmounted nearby   |                   | Ok(Resume
     empty      | file               | empty absent      | Ok(Restore(OwnChoice
     empty      | later              | empty awaits      | Ok(Wait(FirstFounderMissing
     empty      | later              | awaits absent     | Ok(Create
@@ -221,8 +250,8 @@ fn a_lost_witness_only_delays_a_forced_start() {
     assert_eq!(start.decide(&evidence), Ok(Step::Wait(Obstacle::Holder)));
 }
 
-/// Each kind of start stops waiting on silence in time, also while a caller says nothing, and also
-/// with a silent bucket. The limits are those of the manual.
+/// Each kind of start stops waiting on silence in time, also while a caller says nothing. The
+/// limits are those of the manual.
 #[test]
 fn silence_delays_each_start_only_briefly() {
     const ROWS: &str = "
@@ -251,10 +280,7 @@ fn silence_delays_each_start_only_briefly() {
             assert!(evidence.waited.as_secs() < cells[3].parse().unwrap(), "{row}");
             match start.decide(&evidence).unwrap() {
                 Step::Wait(_) => evidence.waited += Duration::from_millis(50),
-                Step::CheckBackup(limit) => {
-                    evidence.waited += limit;
-                    evidence.has_earlier_backup = Some(false);
-                }
+                Step::CheckBackup => evidence.has_earlier_backup = Some(false),
                 step => break step,
             }
         };
@@ -289,7 +315,7 @@ fn is_safe(step: &Step, directory: &str, request: &Request, answers: [&str; 2]) 
             is_new_request && request.can_continue_alone && !cluster_runs && !hears(&["silent"])
         }
         Step::Restore(_) if request.restore != Restore::File => directory == "empty" && all_agree,
-        Step::Create | Step::Restore(_) | Step::CheckBackup(_) => {
+        Step::Create | Step::Restore(_) | Step::CheckBackup => {
             let is_founder = !matches!(request.entry, Entry::Join | Entry::Apply);
             if request.replaces_itself {
                 return is_founder && directory == "empty" && all_agree;

@@ -160,6 +160,8 @@ impl<S: Subject> World<S> {
         }
         self.begin_fork(first, FaultKind::LateMount, "starts alone, and without its volume");
         self.swap_volume(first, empty);
+        self.start_empty_founder(first, voters);
+        // The rest of the trial is the loss of the whole machine, which leaves no record.
         self.bring_up(first);
         for _ in 0..=self.rng.below(8) {
             self.submit(first);

@@ -51,6 +51,7 @@ mod dead_machines;
 mod decay;
 mod disks;
 mod effects;
+mod empty_founders;
 mod events;
 mod experiment;
 mod forced_trials;

@@ -169,7 +169,7 @@ impl<S: Subject> World<S> {
             && self.paused(peer).is_none()
     }
 
-    fn gather_evidence(&mut self, id: NodeId, pending: &mut PendingStart) -> Evidence {
+    pub(super) fn gather_evidence(&mut self, id: NodeId, pending: &mut PendingStart) -> Evidence {
         let witness =
             pending.start.forces().then(|| WitnessRecord::read(&self.node(id).disk)).flatten();
         let mut waited = self.now.since(pending.began);

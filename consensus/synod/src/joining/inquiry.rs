@@ -143,7 +143,7 @@ impl<'a> Inquiry<'a> {
         }
     }
 
-    /// Completes `Step::CheckBackup`.
+    /// Records the bucket's answer to `Step::CheckBackup`.
     pub fn note_backup(&mut self, has_earlier_backup: bool) {
         self.evidence.has_earlier_backup = Some(has_earlier_backup);
         self.evidence.waited = self.began.elapsed();

@@ -157,6 +157,8 @@ const AIMS: &[Aim] = &[
         mutants: &[
             ("node", "asks-only-founders believes-strangers"),
             ("node", "ignores-unknown-caller alerts-at-every-stranger"),
+            ("node", "ignores-absent-volume ignores-recorded-peers ignores-nearby-data"),
+            ("node", "founds-without-bucket restores-over-backup"),
         ],
     },
     Aim {
