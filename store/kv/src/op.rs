@@ -284,6 +284,16 @@ pub enum Op {
         /// The quota in bytes; 0: none.
         bytes: u64,
     },
+    /// Raises the revision and compacts there, after a recovery that may have lost revisions which
+    /// clients have seen. Only a new or recovered cluster proposes it, before it serves anybody, so
+    /// it needs no feature level.
+    SkipRevisions {
+        /// The operation has no effect at or above this revision. Each founder may propose it, and
+        /// only the first proposal counts.
+        if_below: i64,
+        /// The new revision.
+        to: i64,
+    },
     /// Sets or removes the quota of a prefix.
     PrefixQuota {
         /// The prefix.
@@ -327,7 +337,8 @@ impl Op {
             | Op::Alarm(_)
             | Op::MemberPublish { .. }
             | Op::MemberForget { .. }
-            | Op::SetQuota { .. } => Source::Members,
+            | Op::SetQuota { .. }
+            | Op::SkipRevisions { .. } => Source::Members,
             Op::Once(_) | Op::Signed(_) => Source::Wrapped,
         }
     }
@@ -469,7 +480,7 @@ pub enum OpReply {
     /// The result of [`Op::Alarm`]: the alarms that this request changed, as in etcd.
     Alarm(Vec<Alarm>),
     /// The result of [`Op::MemberPublish`], [`Op::MemberForget`], [`Op::SetQuota`],
-    /// [`Op::PrefixQuota`] and [`Op::Auth`].
+    /// [`Op::SkipRevisions`], [`Op::PrefixQuota`] and [`Op::Auth`].
     Done,
     /// The result of [`ClientRequest::Lease`]: the granted seconds and the keys; `None` if it does
     /// not exist.

@@ -36,6 +36,7 @@ pub(crate) const SIGNED: u8 = 16;
 /// the store handles it before decoding, and only members propose it.
 pub(crate) const MARK: u8 = 17;
 pub(crate) const PREFIX_QUOTA: u8 = 18;
+const SKIP_REVISIONS: u8 = 19;
 
 // The tags of a [`ClientRequest`].
 const OP: u8 = 0;
@@ -158,6 +159,11 @@ impl Wire for Op {
                 out.put_u8(MEMBER_FORGET);
                 put_u64(out, *node);
             }
+            Op::SkipRevisions { if_below, to } => {
+                out.put_u8(SKIP_REVISIONS);
+                put_i64(out, *if_below);
+                put_i64(out, *to);
+            }
             Op::SetQuota { bytes } => {
                 out.put_u8(SET_QUOTA);
                 put_u64(out, *bytes);
@@ -220,6 +226,10 @@ fn decode_tagged(tag: u8, from: &mut Reader) -> Result<Op, WireError> {
             attributes: WireAttributes::decode(from)?.0,
         },
         MEMBER_FORGET => Op::MemberForget { node: from.u64("member")? },
+        SKIP_REVISIONS => Op::SkipRevisions {
+            if_below: i64_from(from, "revision")?,
+            to: i64_from(from, "new revision")?,
+        },
         SET_QUOTA => Op::SetQuota { bytes: from.u64("quota")? },
         PREFIX_QUOTA => {
             Op::PrefixQuota { prefix: from.bytes("prefix")?, limits: QuotaLimits::decode(from)? }
@@ -421,6 +431,7 @@ mod tests {
             Op::MemberPublish { node: 3, attributes },
             Op::MemberForget { node: 3 },
             Op::SetQuota { bytes: 1 << 40 },
+            Op::SkipRevisions { if_below: 1 << 30, to: 1 << 50 },
             Op::PrefixQuota {
                 prefix: "a/".into(),
                 limits: QuotaLimits { bytes: 1 << 40, keys: 7 },

@@ -163,11 +163,13 @@ impl Txn {
         self.success.iter().chain(&self.failure).all(|op| matches!(op, TxnOp::Range(_)))
     }
 
-    /// Whether the transaction has only reads that may be stale, so that it needs no read barrier.
+    /// Whether the client has allowed a stale answer, so that the transaction needs no read barrier.
+    /// Only a read can allow that, so a transaction that only compares is not serializable.
     #[must_use]
     pub fn is_serializable(&self) -> bool {
-        let mut ops = self.success.iter().chain(&self.failure);
-        ops.all(|op| matches!(op, TxnOp::Range(range) if range.serializable))
+        let mut ops = self.success.iter().chain(&self.failure).peekable();
+        ops.peek().is_some()
+            && ops.all(|op| matches!(op, TxnOp::Range(range) if range.serializable))
     }
 }
 

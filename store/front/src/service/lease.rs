@@ -175,10 +175,12 @@ impl Service {
     pub(super) async fn lease_leases(
         &self,
         who: &Requester,
+        metadata: &Metadata,
         body: Bytes,
     ) -> Result<Payload, Status> {
         let _: pb::LeaseLeasesRequest = decode(body)?;
         self.allow(Call::Lease, Level::Linearizable)?;
+        self.read_barrier_unless_stale(metadata).await?;
         self.check_leases(who).await?;
         let ids = self.backend.leases().await.map_err(Status::from)?;
         let header = Some(self.header_now().message());

@@ -85,6 +85,21 @@ impl Service {
         if self.backend.contract().has_read_barriers() { self.read_barrier().await } else { Ok(()) }
     }
 
+    /// As [`Service::read_barrier_if_any`], unless the client has asked for a weaker level. It is
+    /// for calls whose request has no field `serializable`.
+    pub(super) async fn read_barrier_unless_stale(
+        &self,
+        metadata: &Metadata,
+    ) -> Result<(), Status> {
+        if metadata.level(false) == Level::Linearizable {
+            return self.read_barrier_if_any().await;
+        }
+        match metadata.extensions.staleness_max {
+            None => Ok(()),
+            Some(bound) => self.bound_staleness(bound).await,
+        }
+    }
+
     /// Waits until this replica is known to lag by at most `bound`.
     async fn bound_staleness(&self, bound: Duration) -> Result<(), Status> {
         self.allow(Call::ReadBounded, Level::Eventual)?;

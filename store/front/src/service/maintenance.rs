@@ -268,6 +268,15 @@ impl Service {
     ) -> Result<(), Status> {
         let body = inbox.first().await?;
         let _: pb::SnapshotRequest = decode(body)?;
+        // A member that is cut off would otherwise hand out a backup without the newest writes.
+        self.read_barrier_unless_stale(metadata).await.map_err(|status| {
+            let why = format!(
+                "{}; this member cannot confirm that it has all writes. To save its data anyway, \
+                 use `synod snapshot save --consistency=s`",
+                status.message
+            );
+            Status::new(status.code, why)
+        })?;
         let Image { bytes, mut pieces } = self.backend.snapshot().await.map_err(Status::from)?;
         AuditLine::new("snapshot download started").by_client(&metadata.origin).log();
         let padded = bytes.next_multiple_of(SECTOR_BYTES);

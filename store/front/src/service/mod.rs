@@ -275,7 +275,7 @@ impl Service {
             Method::LeaseGrant => self.lease_grant(who, body).await,
             Method::LeaseRevoke => self.lease_revoke(who, body).await,
             Method::LeaseTimeToLive => self.lease_time_to_live(who, body).await,
-            Method::LeaseLeases => self.lease_leases(who, body).await,
+            Method::LeaseLeases => self.lease_leases(who, metadata, body).await,
             Method::Status => self.status(body),
             Method::Alarm => self.alarm(who, body).await,
             Method::Defragment => self.defragment(body).await,

@@ -197,6 +197,7 @@ impl Auth {
             | Op::LeaseCheckpoint { .. }
             | Op::MemberPublish { .. }
             | Op::MemberForget { .. }
+            | Op::SkipRevisions { .. }
             | Op::SetQuota { .. } => self.administer(caller),
             // Neither may be nested.
             Op::Once(_) | Op::Signed(_) => Err(OpError::Malformed),

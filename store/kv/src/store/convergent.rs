@@ -52,6 +52,8 @@ mod reasons {
     pub(super) const AUTH: &str = "causal broadcast has no total order: replicas would disagree on which writes preceded the revocation of a permission";
     pub(super) const QUOTAS: &str = "causal broadcast has no total order: replicas would disagree on which writes exceed the quota of a prefix";
     pub(super) const EXACTLY_ONCE: &str = "causal broadcast has no total order of writes: replicas would answer the same request differently";
+    pub(super) const RECOVERIES: &str =
+        "under causal broadcast revisions belong to one replica: a cluster cannot skip any";
     pub(super) const REVISION: &str = "under causal broadcast revisions belong to one replica: a replicated transaction cannot read at a revision";
 }
 
@@ -71,6 +73,7 @@ impl Op {
             }
             Op::Alarm(_) => refuse(reasons::ALARMS),
             Op::PrefixQuota { .. } => refuse(reasons::QUOTAS),
+            Op::SkipRevisions { .. } => refuse(reasons::RECOVERIES),
             Op::Once(_) => refuse(reasons::EXACTLY_ONCE),
             Op::Auth(_) | Op::Signed(_) => refuse(reasons::AUTH),
             Op::DeleteRange(_)
@@ -277,6 +280,7 @@ impl Store {
             | Op::LeaseRevoke { .. }
             | Op::LeaseCheckpoint { .. }
             | Op::Alarm(_)
+            | Op::SkipRevisions { .. }
             | Op::PrefixQuota { .. }
             | Op::Auth(_)
             | Op::Signed(_)

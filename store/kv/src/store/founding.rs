@@ -13,7 +13,9 @@ use std::io;
 use synod_core::{Index, Lineage, Machine, SnapshotRef};
 
 use super::Store;
+use crate::error::OpError;
 use crate::once::Clients;
+use crate::op::OpReply;
 use crate::snapshot::{FrozenStore, REVISION_MAX, State, invalid};
 
 impl FrozenStore {
@@ -54,5 +56,19 @@ impl Store {
             self.mvcc.compact(raised);
         }
         Ok(self.freeze())
+    }
+
+    /// Applies [`Op::SkipRevisions`](crate::op::Op::SkipRevisions). The compaction cancels every
+    /// watch that resumes from an earlier revision, so its client reads the state again.
+    pub(super) fn skip_revisions(&mut self, if_below: i64, to: i64) -> Result<OpReply, OpError> {
+        if !(if_below..=REVISION_MAX).contains(&to) {
+            return Err(OpError::Malformed);
+        }
+        if self.revision() < if_below {
+            self.mvcc.view.revision = to;
+            self.hub.history_replaced(&self.mvcc.view);
+            self.compact(to)?;
+        }
+        Ok(OpReply::Done)
     }
 }

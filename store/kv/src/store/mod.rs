@@ -29,7 +29,7 @@
 //! | `digest` | the digest of the replicated state |
 //! | `convergent` | the store without a total order of commands |
 //! | `merge` | merging two states of such a store |
-//! | `founding` | a new cluster from a snapshot of another one |
+//! | `founding` | a new cluster from a snapshot of another one; skipping revisions after a recovery |
 //! | `import` | changes that another cluster has committed |
 
 mod auth;
@@ -228,6 +228,7 @@ impl Store {
                 self.quota = *bytes;
                 Ok(OpReply::Done)
             }
+            Op::SkipRevisions { if_below, to } => self.skip_revisions(*if_below, *to),
             Op::PrefixQuota { prefix, limits } => {
                 self.mvcc.quotas.set(&self.mvcc.view, prefix, *limits).map(|()| OpReply::Done)
             }
@@ -294,6 +295,7 @@ impl Store {
             | Op::MemberPublish { .. }
             | Op::MemberForget { .. }
             | Op::SetQuota { .. }
+            | Op::SkipRevisions { .. }
             | Op::PrefixQuota { .. }
             | Op::Auth(_)
             | Op::Once(_) => false,
