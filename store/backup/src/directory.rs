@@ -2,10 +2,8 @@
 
 use std::fmt;
 
-use synod_kv::Store;
-
-use crate::ledger::BackupLedger;
-use crate::{Client, Error};
+use crate::catalog::Scope;
+use crate::{Bucket, Catalog, Client, Error, QUIET};
 
 /// The name of one cluster's directory. Names are never encrypted, so reading them needs no key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,11 +24,23 @@ impl DirectoryName {
         Ok(names.iter().filter_map(|name| DirectoryName::parse(name)).collect())
     }
 
-    /// The directory to which the cluster with this ID and this state uploads. `None` until a
-    /// leader has chosen one.
-    #[must_use]
-    pub fn of(cluster: u64, store: &Store) -> Option<DirectoryName> {
-        Some(DirectoryName { cluster, backup: BackupLedger::of(store).id()? })
+    /// The one of these directories that has the latest change, by the leaders' clocks.
+    ///
+    /// # Errors
+    /// If a directory cannot be listed.
+    pub async fn written_last(
+        client: &Client,
+        directories: &[DirectoryName],
+    ) -> Result<Option<DirectoryName>, Error> {
+        let mut times = Vec::new();
+        for directory in directories {
+            let bucket =
+                Bucket { client: client.clone(), cluster: directory.to_string(), key: None };
+            let catalog = Catalog::read_scope(&bucket, Scope::newest(0), QUIET).await?;
+            let last = catalog.objects.iter().map(|object| object.to.time).max();
+            times.extend(last.map(|time| (time, *directory)));
+        }
+        Ok(times.into_iter().max_by_key(|(time, _)| *time).map(|(_, directory)| directory))
     }
 
     fn parse(text: &str) -> Option<DirectoryName> {

@@ -15,6 +15,7 @@
 //!
 //! | key | name |
 //! |---|---|
+//! | `0xfffe_ffff_ffff_ffff` | `backup-marked=URL` |
 //! | `0xffff_0000_0000_0000` plus a log index | `backup=ID` |
 //! | `0xffff_ffff_ffff_fffe` | `backup-encrypted=URL` |
 //! | `0xffff_ffff_ffff_ffff` | `backup-checkpoint=TIME,INDEX,LAG,AGE,HOLE[,UPLOADED]` |
@@ -34,6 +35,8 @@ use crate::Timestamp;
 /// The first of the keys for backup IDs.
 const ID_KEYS: u64 = u64::MAX << 48;
 const ID_PREFIX: &str = "backup=";
+/// It lies below the keys for IDs, because a new ID takes the key after the highest one.
+const MARK_KEY: u64 = ID_KEYS - 1;
 const ENCRYPTION_KEY: u64 = u64::MAX - 1;
 const CHECKPOINT_KEY: u64 = u64::MAX;
 const CHECKPOINT_PREFIX: &str = "backup-checkpoint=";
@@ -99,6 +102,16 @@ impl<'a> BackupLedger<'a> {
         set(ENCRYPTION_KEY, encryption_name(url))
     }
 
+    /// Whether this URL has got the cluster's identity file.
+    pub(crate) fn is_marked(self, url: &str) -> bool {
+        self.entry(MARK_KEY).is_some_and(|name| name == mark_name(url))
+    }
+
+    /// The operation that records that this URL has got the identity file.
+    pub(crate) fn set_marked_op(url: &str) -> Op {
+        set(MARK_KEY, mark_name(url))
+    }
+
     /// The checkpoint that was committed last.
     pub(crate) fn checkpoint(self) -> Option<Checkpoint> {
         Self::parse_checkpoint(self.entry(CHECKPOINT_KEY)?)
@@ -155,6 +168,10 @@ fn set(key: u64, name: String) -> Op {
 
 fn encryption_name(url: &str) -> String {
     format!("backup-encrypted={}", url.trim_end_matches('/'))
+}
+
+fn mark_name(url: &str) -> String {
+    format!("backup-marked={}", url.trim_end_matches('/'))
 }
 
 #[cfg(test)]

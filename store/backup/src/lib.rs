@@ -46,6 +46,7 @@ mod key;
 mod ledger;
 pub mod mutants;
 mod names;
+mod place;
 mod replay;
 mod restore;
 mod retention;

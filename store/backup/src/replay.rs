@@ -56,6 +56,14 @@ impl Replay {
                         "a temporary file cannot be read; check the disk".to_owned(),
                     ));
                 }
+                if store.revision().unsigned_abs() > self.revision {
+                    return Err(Error::Other(format!(
+                        "revision {} does not exist: after a recovery, the cluster has skipped to \
+                         revision {}",
+                        self.revision,
+                        store.revision()
+                    )));
+                }
                 self.time = end.time;
                 if *is_write {
                     self.is_time_exact = is_time_exact;

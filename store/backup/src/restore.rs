@@ -14,6 +14,7 @@ use crate::catalog::Scope;
 use crate::mutants::Mutant;
 use crate::names::{Object, StoredState};
 use crate::replay::Replay;
+use crate::tracker::CHECKPOINT_INTERVAL_MAX;
 use crate::{Bucket, Catalog, Error, Position, Progress, Range, Timestamp, base};
 
 /// The state to restore.
@@ -200,7 +201,10 @@ impl Catalog {
             Target::Point(point) => return Ok(point),
             Target::Newest => self.newest(),
             Target::Revision(revision) => self.at_revision(revision),
-            Target::Time(at) => self.at_time(at).await?,
+            Target::Time(at) => {
+                self.check_coverage(at)?;
+                self.at_time(at).await?
+            }
         };
         let found = found.ok_or_else(|| self.refusal(target))?;
         let Position { index, revision, .. } = found.position;
@@ -218,6 +222,23 @@ impl Catalog {
             )));
         }
         Ok(point)
+    }
+
+    /// Fails if the backup had stopped before this time. Its last state may then lack writes.
+    fn check_coverage(&self, at: Timestamp) -> Result<(), Error> {
+        let Some(last) = self.objects.iter().map(|object| object.to).max_by_key(|to| to.time)
+        else {
+            return Ok(());
+        };
+        // Even an idle cluster uploads its checkpoints.
+        if at.since(last.time) <= CHECKPOINT_INTERVAL_MAX * 2 {
+            return Ok(());
+        }
+        Err(Error::Unrestorable(format!(
+            "the state at {at} cannot be restored: the backup ends at {}, and lacks any later \
+             writes. For its last state, use --revision {}",
+            last.time, last.revision
+        )))
     }
 
     /// The newest state that was uploaded; `None` if it cannot be restored.

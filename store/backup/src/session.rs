@@ -28,7 +28,7 @@ use crate::ledger::BackupLedger;
 use crate::mutants::Mutant;
 use crate::names::{Kind, Object};
 use crate::tracker::Tracker;
-use crate::{Backup, Bucket, Catalog, Error, QUIET, base, retention};
+use crate::{Backup, Bucket, Catalog, Error, QUIET, base, place, retention};
 
 /// The longest time until the backup's uploader looks for new changes.
 const POLL_MAX: Duration = Duration::from_secs(1);
@@ -83,6 +83,8 @@ impl<'a, S: Source> Session<'a, S> {
         let Tracker { backup, source, .. } = *tracker;
         let client = backup.client.clone()?;
         let id = register(backup, source).await?;
+        place::mark(backup, &client, source).await?;
+        place::check(backup, &client, source).await?;
         let cluster = format!("{:016x}-{id:016x}", source.cluster());
         backup.health.lock().cluster.clone_from(&cluster);
         let session = Session {
@@ -174,6 +176,11 @@ impl<'a, S: Source> Session<'a, S> {
         })
     }
 
+    /// A share can be unmounted at any time, so this precedes each round of uploads.
+    async fn check_place(&self) -> Result<(), Error> {
+        place::check(self.backup, &self.bucket.client, self.tracker.source).await
+    }
+
     /// Runs all activities until `ending` is set and the last changes are uploaded. After an error
     /// the caller starts a new session.
     pub(crate) async fn run(self, ending: watch::Receiver<bool>) -> Result<(), Error> {
@@ -192,6 +199,7 @@ impl<'a, S: Source> Session<'a, S> {
         let Backup { host, options, journal, .. } = self.backup;
         while !*ending.borrow() {
             self.check_ledger()?;
+            self.check_place().await?;
             let started = host.uptime();
             self.backup.record(Activity::Changes, self.step(started).await);
             let due =
@@ -200,6 +208,7 @@ impl<'a, S: Source> Session<'a, S> {
             timeout(&**host, next.saturating_sub(host.uptime()), ending.changed()).await;
         }
 
+        self.check_place().await?;
         let cut = journal.cut();
         self.upload_changes(cut).await?;
         self.upload_marker(cut).await?;

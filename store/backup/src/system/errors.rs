@@ -1,5 +1,6 @@
 //! The errors of `object_store`: which are worth a retry, and their text without secrets.
 
+use object_store::RetryError;
 use object_store::client::{HttpError, HttpErrorKind};
 
 use crate::Error;
@@ -18,35 +19,45 @@ impl From<object_store::Error> for Error {
             text = format!("{text}: {cause}");
         }
         let text = redact(&text);
-        // The HTTP status is parsed from the text, because `object_store` does not export the type
-        // that has it.
-        let status = text
-            .split_once("status code: ")
-            .and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok());
+        let reply = causes().find_map(|cause| cause.downcast_ref::<RetryError>());
+        let status = reply.and_then(RetryError::status).map(|status| status.as_u16());
+        let code = reply.and_then(RetryError::body).and_then(error_code);
         let transport =
             causes().find_map(|cause| cause.downcast_ref::<HttpError>()).map(HttpError::kind);
         match (status, transport) {
-            // WebDAV answers 423 while another upload of the object is in progress.
-            (Some(408 | 423 | 429 | 500 | 502..), _) => Error::Unavailable(text),
-            (Some(400), _) if text.ends_with("RequestTimeout") => Error::Unavailable(text),
+            // WebDAV answers 423 while another upload of the object is in progress. S3 reports a
+            // failure that comes after its headers in the body, under status 200.
+            (Some(200 | 408 | 423 | 429 | 500 | 502..), _) => Error::Unavailable(text),
+            (Some(400), _) if code == Some("RequestTimeout") => Error::Unavailable(text),
             (Some(_), _) | (_, Some(HttpErrorKind::InvalidRequest)) => Error::Bucket(text),
-            _ if text.contains("invalid peer certificate") => Error::Bucket(format!(
+            _ if causes().any(is_bad_certificate) => Error::Bucket(format!(
                 "{text}; name the server's CA in SSL_CERT_FILE. The server's own certificate must not be a CA"
             )),
             (_, Some(HttpErrorKind::Connect)) => Error::Unreachable(text),
             (_, Some(_)) => Error::Unavailable(text),
-            // A response that was cut short, or an error in the body of one with status 200.
-            _ if text.contains(" response") => Error::Unavailable(text),
-            _ => Error::Bucket(text),
+            (None, None) => Error::Bucket(text),
         }
     }
+}
+
+fn is_bad_certificate(cause: &(dyn std::error::Error + 'static)) -> bool {
+    // The chain of sources skips the error that an `io::Error` wraps.
+    match cause.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref) {
+        Some(wrapped) => is_bad_certificate(wrapped),
+        None => matches!(cause.downcast_ref(), Some(rustls::Error::InvalidCertificate(_))),
+    }
+}
+
+/// The error code in an XML response.
+fn error_code(response: &str) -> Option<&str> {
+    response.split_once("<Code>")?.1.split('<').next()
 }
 
 /// Shortens an error to one line without secrets. It drops the queries of URLs, which may be
 /// signed. Of an XML response, which may repeat the request, it keeps only the error code.
 fn redact(text: &str) -> String {
     let (request, response) = text.split_once('<').unwrap_or((text, ""));
-    let code = response.split_once("<Code>").and_then(|(_, rest)| rest.split('<').next());
+    let code = error_code(response);
     let words: Vec<_> =
         request.split_whitespace().filter_map(|word| word.split('?').next()).chain(code).collect();
     words.join(" ").chars().take(MESSAGE_CHARS_MAX).collect()

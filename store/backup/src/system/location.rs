@@ -18,6 +18,13 @@ pub struct Location {
     pub(super) prefix: Path,
 }
 
+/// A slash at the end of a URL makes no difference.
+impl PartialEq for Location {
+    fn eq(&self, other: &Location) -> bool {
+        self.url.as_str().trim_end_matches('/') == other.url.as_str().trim_end_matches('/')
+    }
+}
+
 impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.url.fmt(f)

@@ -116,10 +116,8 @@ fn or_missing<T>(name: &str, outcome: object_store::Result<T>) -> Result<T, Erro
 impl Storage for Provider {
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Response<'a, ()> {
         Box::pin(async move {
-            if let Some(root) = self.location.local_path()
-                && let Some((cluster, _)) = name.split_once('/')
-            {
-                let directory = root.join(cluster);
+            if let Some(root) = self.location.local_path() {
+                let directory = root.join(name.split_once('/').map_or("", |(cluster, _)| cluster));
                 let create = move || {
                     create_durably(&directory).map_err(|why| {
                         Error::Bucket(format!("cannot create {}: {why}", directory.display()))
