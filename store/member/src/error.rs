@@ -46,7 +46,7 @@ pub enum MemberError {
     Log(#[from] synod_wal::LogError),
     /// Files are damaged, and were not repaired from peers.
     #[error(
-        "{cause}. If no other member has the data, `{command}` saves all that is readable, and lists the rest"
+        "{cause}. If no other member has the data, `{command} --accept-loss` saves all that is readable, and lists the rest"
     )]
     Unrepaired {
         /// The damage.

@@ -12,20 +12,30 @@ use tokio::time::timeout;
 
 use crate::config::Settings;
 use crate::node::{Handle, corruption, root_user};
+use crate::revisions::DueSkip;
+use crate::second_cluster::listed_peers::ListedPeers;
 
-/// Admits clients, once the node is open, and `--initial-corrupt-check` and `--root-password` are
-/// satisfied. Returns false if the member stops first.
+/// Admits clients, once the node is open, a recovery is complete, and `--initial-corrupt-check` and
+/// `--root-password` are satisfied. Returns false if the member stops first.
 ///
 /// # Errors
-/// If the check for corruption fails.
+/// If the check for corruption fails, or the member would serve beside another cluster.
 pub(crate) async fn admit_clients(
     settings: &Settings,
     node: &Handle,
     security: &PeerSecurity,
+    unasked_peers: Option<&ListedPeers>,
+    skip: Option<DueSkip>,
 ) -> Result<bool, String> {
     // Clients have to wait until the state is no older than before the restart.
     if !wait_for("the replay of the log, and a quorum that confirms it", node.opened()).await {
         return Ok(false);
+    }
+    if let Some(skip) = skip {
+        wait_for("a quorum that skips the revisions of the old cluster", skip.perform(node)).await;
+    }
+    if let Some(peers) = unasked_peers {
+        peers.check_first(node).await?;
     }
     if settings.upkeep.corruption.at_start {
         let check = corruption::check_first(node, security);

@@ -91,6 +91,11 @@ impl Membership {
         self.began_with != 0
     }
 
+    /// Whether the snapshot was restored as a cluster of one.
+    pub(crate) fn is_restored_alone(&self) -> bool {
+        self.is_restored() && self.founders.len() == 1
+    }
+
     /// Skips the command numbers that runs may have used since this identity was written. With a
     /// reused number, a new command could be mistaken for an old one.
     pub(crate) fn after_unknown_runs(self) -> Membership {

@@ -57,6 +57,7 @@ pub mod recover;
 mod remedy;
 mod replace;
 pub mod restore;
+mod revisions;
 mod salvage;
 mod second_cluster;
 mod start;

@@ -22,6 +22,7 @@ use synod_front::service::Service;
 use synod_front::spans::Tracer;
 use synod_kv::op::MemberAttributes;
 use synod_net::{PeerSecurity, TlsPort};
+use synod_node::ForcedRecovery;
 use synod_proxy::testimony::signer::AnswerSigner;
 use synod_replica::{CompactionPolicy, Limits};
 use tokio::runtime;
@@ -41,8 +42,9 @@ use crate::node::{Handle, corruption, housekeeping, root_user, scrub, value_repa
 use crate::open::{OpenedStorage, continue_alone, open, options_of};
 use crate::protocol;
 use crate::replace::{self, join_handler::JoinHandler};
+use crate::revisions::DueSkip;
 use crate::second_cluster::listed_peers::{self, ListedPeers};
-use crate::second_cluster::lone_founder;
+use crate::second_cluster::record::RecordKeeper;
 use crate::start::{Launch, Starter};
 use crate::stop::{STOP_MAX, StopRequest, Stopper};
 use crate::{gate, remedy, take_over};
@@ -234,7 +236,7 @@ async fn serve(
         _ = stopped.wait_for(|stop| *stop) => return Ok(()),
     };
     let state = launch.directory_state();
-    let Launch { membership, forces, backup_check } = launch;
+    let Launch { membership, forces } = launch;
     progress.forces.set(forces);
     listed_peers::warn_if_restored_alone(settings, &membership);
     let client_ports = early_ports.map_or_else(listen_for_clients, Ok)?;
@@ -252,6 +254,8 @@ async fn serve(
         decoding.clone(),
     );
     drop(lock);
+    let record = RecordKeeper::new(settings);
+    record.update(&membership);
     log_start(settings, &membership, &directory.found);
 
     // 5. Prepare what the replica starts with.
@@ -262,6 +266,10 @@ async fn serve(
         continue_alone(settings, &membership, &config, &mut directory)?;
     }
     let OpenedDirectory { log, applied, found, run } = directory;
+    let skip = DueSkip::read(&membership.paths)?;
+    let is_recovered_alone =
+        membership.is_restored_alone() || ForcedRecovery::read(&*log.disk()).has_dropped_members();
+    let listed_peers = ListedPeers::new(settings, &security, is_recovered_alone);
     check_options_against_log(settings, &config.options, &found.records)?;
     let mut node_settings = engine_settings(settings, &membership, &config, client_port)?;
     node_settings.run = Some(run);
@@ -295,6 +303,7 @@ async fn serve(
         service: StoreService::new(
             node.0.clone(),
             membership,
+            record,
             adopts_snapshots.then(|| decoding.clone()),
             repairs,
         ),
@@ -304,7 +313,18 @@ async fn serve(
     progress.has_run.set(true);
 
     // 7. Serve clients, and start the background tasks.
-    let initial_check = become_ready(settings, &node, &security, client_port, ready);
+    let unfit = async {
+        // A forced start has just waited for its peers.
+        let unasked_peers = (!forces).then_some(&listed_peers);
+        match gate::admit_clients(settings, &node, &security, unasked_peers, skip).await {
+            Ok(true) => tokio::select! {
+                why = listed_peers.watch(&node) => why,
+                never = announce_readiness(settings, &node, client_port, ready) => never,
+            },
+            Ok(false) => std::future::pending().await,
+            Err(why) => why,
+        }
+    };
     let tracer = start_tracer(settings)?;
     let mut serving = serve_clients(settings, &node, tracer.clone(), client_ports);
     let mut tasks = start_tasks(settings, &node);
@@ -318,17 +338,12 @@ async fn serve(
     let peers_can_repair = settings.protocol.consensus.repair.is_some();
     tasks.spawn(value_repair::run(node.clone(), peers_can_repair.then_some(repair_inbox)));
     tasks.spawn(corruption::watch(node.clone(), settings.upkeep.corruption, security.clone()));
-    tasks.spawn(ListedPeers::new(settings, &security).watch(node.clone()));
-    tasks.spawn(lone_founder::warn_when_grown(settings, node.clone()));
-    if let Some(pending) = backup_check.pending {
-        tasks.spawn(pending.finish(node.clone()));
-    }
 
     // 8. Run until the member fails or is asked to stop.
     let stop_requested = async { drop(stopped.wait_for(|stop| *stop).await) };
     tokio::select! {
         outcome = &mut event_loop => return flatten(outcome),
-        Err(corrupt) = initial_check => return Err(MemberError::Join(corrupt)),
+        why = unfit => return Err(MemberError::Join(why)),
         () = stop_requested => {}
     }
     shut_down(settings, stop, &node, event_loop, &mut serving, tracer.as_ref()).await
@@ -480,16 +495,14 @@ fn peer_pages(node: Handle, join_handler: JoinHandler) -> engine::Pages {
     Box::new(move |path, query| node.page(&join_handler, path, query))
 }
 
-/// Opens the [gate] for clients, and then announces that the member is ready. Returns only if the
-/// check for corruption fails.
-async fn become_ready(
+/// Announces that the member is ready, after the [gate] has admitted clients. Never returns.
+async fn announce_readiness(
     settings: &Settings,
     node: &Handle,
-    security: &PeerSecurity,
     client_port: u16,
     ready: Ready,
-) -> Result<(), String> {
-    if gate::admit_clients(settings, node, security).await? && gate::await_publication(node).await {
+) -> String {
+    if gate::await_publication(node).await {
         // Scripts and tests that start an etcd wait for these lines.
         tracing::info!(name = settings.name, "published this member to the cluster");
         tracing::info!(

@@ -20,6 +20,7 @@ use crate::layout::{self, Paths, log_move};
 use crate::node::decoding::Decoding;
 use crate::protocol::OptionSources;
 use crate::restore::FIRST;
+use crate::revisions;
 
 /// The content of the data directory.
 pub(crate) struct OpenedStorage {
@@ -142,6 +143,10 @@ pub(crate) fn continue_alone(
     directory: &mut OpenedDirectory,
 ) -> Result<(), MemberError> {
     let OpenedDirectory { log, found, run, .. } = directory;
+    // This comes first, because a start after a crash would not force again.
+    if !settings.force_keeps_revisions {
+        revisions::plan_skip(&membership.paths, None)?;
+    }
     let has_changed = !found.records.is_empty()
         && engine::continue_alone(settings.protocol.consensus, config, log, found)?;
     let dropped = membership.addresses().into_keys().filter(|id| *id != membership.member);

@@ -30,6 +30,8 @@ use crate::config::{ClusterState, Settings};
 use crate::error::MemberError;
 use crate::identity_file::Membership;
 use crate::layout::{self, LayoutLock, Paths, Staging, log_move};
+pub use crate::revisions::Revisions;
+use crate::revisions::plan_skip;
 
 /// The index of a restored state in the new cluster's log.
 pub(crate) const FIRST: Index = Index(1);
@@ -194,14 +196,16 @@ fn measure(file: &File, padded: u64) -> io::Result<(Option<u64>, [u8; HASH_BYTES
     Ok((end.map(|at| before + (at + SUM_BYTES) as u64), hash.finalize().into()))
 }
 
-/// Creates the data directory of one member of a new cluster from a snapshot. The revision is
-/// increased by `bump`, and unless that is zero, all earlier revisions count as compacted: clients
-/// that have seen newer ones than the snapshot must notice.
+/// Creates the data directory of one member of a new cluster from a snapshot.
 ///
 /// # Errors
 /// If the directory is not empty, the flags or the protocol do not allow a restore, the snapshot is
 /// damaged, or the disk fails. A start refuses what an interrupted restore has left.
-pub fn restore(settings: &Settings, image: &Image, bump: u64) -> Result<(), MemberError> {
+pub fn restore(
+    settings: &Settings,
+    image: &Image,
+    revisions: Revisions,
+) -> Result<(), MemberError> {
     check(settings)?;
     // Temporary files go to the data directory's disk, which must have room for the store anyway.
     // The system's temporary directory may be too small.
@@ -209,16 +213,16 @@ pub fn restore(settings: &Settings, image: &Image, bump: u64) -> Result<(), Memb
         settings.data_dir.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
     let (store, _) =
         image.read_in(scratch).map_err(|error| MemberError::Founding(error.to_string()))?;
-    found(settings, store, bump)
+    found(settings, store, revisions)
 }
 
 /// As `restore`, for a store that is already loaded.
 ///
 /// # Errors
 /// As [`restore`].
-pub fn found(settings: &Settings, store: Store, bump: u64) -> Result<(), MemberError> {
+pub fn found(settings: &Settings, store: Store, revisions: Revisions) -> Result<(), MemberError> {
     check(settings)?;
-    create_directory(settings, store, bump)
+    create_directory(settings, store, revisions)
 }
 
 /// Checks whether a cluster can be created from a state, as far as flags and disk show.
@@ -258,9 +262,13 @@ pub fn check(settings: &Settings) -> Result<(), MemberError> {
 }
 
 /// Creates the data directory of a restored member, and moves its log to `--wal-dir`.
-fn create_directory(settings: &Settings, store: Store, bump: u64) -> Result<(), MemberError> {
+fn create_directory(
+    settings: &Settings,
+    store: Store,
+    revisions: Revisions,
+) -> Result<(), MemberError> {
     let lock = LayoutLock::take(&settings.data_dir)?;
-    lay_out(settings, &lock, Membership::find(settings)?, store, bump)?;
+    lay_out(settings, &lock, Membership::find(settings)?, store, revisions)?;
     let paths = Paths::of(&settings.data_dir);
     Ok(log_move::run(&paths.log, settings.wal_dir.as_ref().unwrap_or(&paths.log))?)
 }
@@ -277,20 +285,25 @@ pub(crate) fn can_begin(settings: &Settings) -> Result<(), MemberError> {
     }
 }
 
-/// Creates `member/` from this state, with its revision increased by `bump`, and with the log in
-/// its default place. The caller must have checked `can_begin`, or this panics.
+/// Creates `member/` from this state, with the log in its default place.
+/// The caller must have checked `can_begin`, or this panics.
 pub(crate) fn lay_out(
     settings: &Settings,
     lock: &LayoutLock,
     membership: Membership,
     store: Store,
-    bump: u64,
+    revisions: Revisions,
 ) -> Result<(), MemberError> {
     let data_dir = settings.data_dir.display();
     let refuse =
         |error: io::Error| MemberError::Founding(format!("the snapshot cannot be used: {error}"));
+    let (bump, choice) = match revisions {
+        Revisions::Skip => (0, u64::MAX),
+        Revisions::Bump(bump) => (bump, bump),
+    };
+    let revision = store.revision();
     // Members with different states or revision increments must refuse each other.
-    let mark = [store.digest(), bump].map(u64::to_le_bytes).concat();
+    let mark = [store.digest(), choice].map(u64::to_le_bytes).concat();
     let membership = membership.beginning_with(crc32c::crc32c(&mark));
     let records = settings
         .protocol
@@ -313,6 +326,9 @@ pub(crate) fn lay_out(
     log.checkpoint(FIRST, &records)?.remove()?;
     log.mark()?;
     drop(log);
+    if revisions == Revisions::Skip {
+        plan_skip(&paths, Some(revision))?;
+    }
     // The identity file is written last, because it marks the staging directory as complete.
     Membership { paths, restored_records: Some(records.len()), ..membership }.save()?;
     Ok(staging.commit()?)

@@ -10,6 +10,7 @@ use synod_front::flag_values::{self, ConfigError};
 use super::values::Values;
 use crate::layout::{has_member, is_vacant};
 use crate::protocol::{Chosen, ServedProtocol};
+use crate::revisions::Revisions;
 
 /// The longest `--backup-interval`.
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
@@ -42,8 +43,7 @@ pub struct RestoreOptions {
     pub(crate) branch: Option<String>,
     /// A flag that is set, and that has no meaning for a snapshot file.
     pub(crate) backup_only_flag: Option<&'static str>,
-    /// The amount to add to the restored revision.
-    pub(crate) bump: u64,
+    pub(crate) revisions: Revisions,
     /// A hash of the `SELECTORS`, which all members must share. It is never zero, so that mixing it
     /// into a cluster ID always distinguishes a restore from a start without one.
     pub(crate) digest: u64,
@@ -114,7 +114,10 @@ pub(super) fn read_restore(
         return Ok(None);
     }
     let dependents = SELECTORS.into_iter().chain(["restore-key-file"]);
-    let Some(location) = location(values, "restore-url", dependents.clone())? else {
+    let forces = values.boolean("force-new-cluster")?;
+    let needs_url = |flag: &&str| !(forces && *flag == "restore-bump-revision");
+    let Some(location) = location(values, "restore-url", dependents.clone().filter(needs_url))?
+    else {
         return Ok(None);
     };
     let [revision, at, cluster, branch, _] = SELECTORS.map(|flag| values.get(flag).trim());
@@ -145,11 +148,26 @@ pub(super) fn read_restore(
         cluster: cluster.to_owned(),
         branch: (!branch.is_empty()).then(|| branch.to_owned()),
         backup_only_flag,
-        bump: values.integer("restore-bump-revision", 0, i64::MAX)?.unsigned_abs(),
+        revisions: read_revisions(values)?,
         digest: 1 + u64::from(crc32c::crc32c(
             SELECTORS.map(|flag| values.get(flag).trim()).join("\n").as_bytes(),
         )),
     }))
+}
+
+/// Reads `--restore-bump-revision`.
+pub(super) fn read_revisions(values: &Values) -> Result<Revisions, ConfigError> {
+    if values.get("restore-bump-revision").is_empty() {
+        return Ok(Revisions::Skip);
+    }
+    Ok(Revisions::Bump(values.integer("restore-bump-revision", 0, i64::MAX)?.unsigned_abs()))
+}
+
+/// A digest of `--restore-url` and the flags that select a state, also for a member that ignores
+/// them.
+pub(super) fn restore_digest(values: &Values) -> u32 {
+    let flags = ["restore-url"].into_iter().chain(SELECTORS);
+    crc32c::crc32c(Vec::from_iter(flags.map(|flag| values.get(flag).trim())).join("\n").as_bytes())
 }
 
 /// Reads the URL in `flag`. If it is empty, refuses the `dependents`, which would have no effect.

@@ -183,9 +183,10 @@ const HONOURED: &[Flag] = honoured! {
     /// Synod: key file of the backup to restore, if it differs from --backup-key-file; `none` for
     /// an unencrypted backup
     "restore-key-file" = "",
-    /// Synod: raise the restored revision by this much and compact there, for clients that have
-    /// seen later revisions
-    "restore-bump-revision" = "0",
+    /// Synod: raise the restored revision by this much and compact there. 0 keeps the revision and
+    /// the history for a drill, also with --force-new-cluster [default: skip all revisions that
+    /// clients can have seen]
+    "restore-bump-revision" = "",
     /// A request that takes longer than this is logged
     "warning-unary-request-duration" = "300ms",
     /// Compare the data with the other members' before clients are served

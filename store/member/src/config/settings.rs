@@ -1,7 +1,7 @@
 //! The settings of a member, each validated alone and together.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use synod_front::flag_values::ConfigError;
@@ -18,6 +18,7 @@ use super::values::Values;
 use super::witness::WitnessOptions;
 use crate::layout::has_member;
 use crate::protocol::{self, Chosen, ServedProtocol};
+use crate::revisions::Revisions;
 
 /// The settings of one member.
 #[derive(Clone, Debug)]
@@ -26,12 +27,18 @@ pub struct Settings {
     pub name: String,
     /// The data directory.
     pub data_dir: PathBuf,
+    /// Without `--data-dir`, the default directory under the program's other name.
+    pub other_default_dir: Option<PathBuf>,
+    /// The directories that may hold the member's record outside its volume, the best one first.
+    pub record_places: Vec<PathBuf>,
     /// The directory of the log; `None`: `member/wal` in the data directory.
     pub wal_dir: Option<PathBuf>,
     /// The `--initial-...` flags; irrelevant if the data directory belongs to a member already.
     pub founding: Founding,
     /// Whether the member starts a cluster of its own with its data.
     pub force_new_cluster: bool,
+    /// Whether a forced start keeps its revision and its history, for a drill.
+    pub force_keeps_revisions: bool,
     /// Whether a member that lost its data replaces itself.
     pub auto_replace: bool,
     /// Whether learners that have caught up are promoted.
@@ -45,6 +52,8 @@ pub struct Settings {
     pub backup: Option<Result<backup::BackupOptions, ConfigError>>,
     /// The backup that a member without data starts from.
     pub restore: Option<backup::RestoreOptions>,
+    /// Identifies the `--restore-...` flags, so that a later start can tell whether they are new.
+    pub restore_digest: u32,
     /// The witness of a cluster of two members.
     pub witness: WitnessOptions,
     /// The replication protocol.
@@ -140,6 +149,13 @@ impl Settings {
             auto_scale: values.boolean("auto-scale")?,
             backup: backup::read(values, &data_dir, protocol, &protocol_flags)?,
             restore,
+            restore_digest: backup::restore_digest(values),
+            force_keeps_revisions: backup::read_revisions(values)
+                .is_ok_and(|read| read == Revisions::KEEP),
+            other_default_dir: values.path("data-dir").is_none().then(|| {
+                format!("{name}.{}", if suffix == "etcd" { "synod" } else { "etcd" }).into()
+            }),
+            record_places: record_places(values, &data_dir),
             witness: WitnessOptions::read(values, protocol, &mut remarks)?,
             stops_abruptly: false,
             wal_dir: values.path("wal-dir"),
@@ -156,6 +172,22 @@ impl Settings {
             remarks,
         })
     }
+}
+
+/// The writable directories that a member is likely to have outside its volume.
+fn record_places(values: &Values, data_dir: &Path) -> Vec<PathBuf> {
+    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+    // systemd lists all state directories of the unit, usually also the one with the data.
+    let of_unit = variable("STATE_DIRECTORY").unwrap_or_default();
+    let mut places = Vec::from_iter(std::env::split_paths(&of_unit));
+    places.retain(|place| place.is_absolute() && !data_dir.starts_with(place));
+    // kubeadm mounts this directory writable, and `kubeadm reset` empties it.
+    let peer_key = values.path("peer-key-file").and_then(|file| std::path::absolute(file).ok());
+    places.extend(peer_key.as_deref().and_then(Path::parent).map(PathBuf::from));
+    let in_home = || Some(PathBuf::from(variable("HOME")?).join(".local/state"));
+    let of_user = variable("XDG_STATE_HOME").map(PathBuf::from).or_else(in_home);
+    places.extend(of_user.map(|directory| directory.join("synod")));
+    places
 }
 
 impl Timing {

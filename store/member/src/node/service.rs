@@ -18,12 +18,14 @@ use super::proposals::Proposal;
 use super::shared::Shared;
 use crate::identity_file::Membership;
 use crate::pacing;
+use crate::second_cluster::record::RecordKeeper;
 
 /// The store's part of the event loop.
 pub(crate) struct StoreService {
     shared: Arc<Shared>,
     /// The content of the identity file.
     membership: Membership,
+    record: RecordKeeper,
     /// The earliest time for the next wake-up of watch streams.
     wake_at: Time,
     /// Set if peers' snapshots are restored as they are.
@@ -46,10 +48,11 @@ impl StoreService {
     pub(crate) fn new(
         shared: Arc<Shared>,
         membership: Membership,
+        record: RecordKeeper,
         decoding: Option<Decoding>,
         repairs: mpsc::Sender<(NodeId, Bytes)>,
     ) -> StoreService {
-        StoreService { shared, membership, wake_at: Time::ZERO, decoding, repairs }
+        StoreService { shared, membership, record, wake_at: Time::ZERO, decoding, repairs }
     }
 }
 
@@ -74,7 +77,9 @@ impl Service for StoreService {
         let mut addresses: BTreeMap<NodeId, Vec<Address>> =
             peers.addresses.iter().map(|(id, urls)| (*id, parse(urls))).collect();
         addresses.retain(|_, urls| !urls.is_empty());
+        let mut record = None;
         if addresses != self.membership.addresses() {
+            record = Some(self.record.clone());
             tracing::info!(peers = addresses.len(), "the peers' addresses have changed");
             self.membership.peers = addresses;
         } else if peers.levels == self.membership.levels {
@@ -82,7 +87,13 @@ impl Service for StoreService {
         }
         self.membership.levels.clone_from(&peers.levels);
         let membership = self.membership.clone();
-        Some(Box::new(move || membership.save().map_err(std::io::Error::other)))
+        Some(Box::new(move || {
+            membership.save().map_err(std::io::Error::other)?;
+            if let Some(record) = record {
+                record.update(&membership);
+            }
+            Ok(())
+        }))
     }
 
     fn received(&mut self, from: NodeId, message: Bytes) {

@@ -1,32 +1,22 @@
-//! Keeps a founder from creating an empty cluster while `--backup-url` holds the backup of that
-//! cluster.
+//! Looks at `--backup-url` for the backup of the cluster that a founder is about to create.
 //!
 //! If all members lose their disks, no peer remembers the cluster, and their flags create it again
 //! without any data. Only the backup shows that the cluster has existed. The name of its directory
 //! begins with the cluster ID, which follows from the founders' peer URLs and the token.
-//!
-//! A cluster must be able to start during an outage of its bucket. So a founder waits only a limited
-//! time for the listing. If the listing arrives later and shows an earlier backup, the member keeps
-//! running, logs an error, and raises the alert on `synod_history_conflicts_total`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use synod_backup::{Client, DirectoryName, Error, Location, System};
-use synod_front::backend::Backend;
-use synod_node::timers::REPORT_WAIT_AFTER;
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::config::{InitialCluster, Settings};
 use crate::error::MemberError;
-use crate::node::Handle;
 
 /// The pause after a listing has failed.
-const LISTING_RETRY: Duration = Duration::from_secs(10);
-/// The pause before a read barrier is requested again.
-const RETRY: Duration = Duration::from_millis(500);
+const LISTING_RETRY: Duration = Duration::from_secs(2);
 /// Members of `--initial-cluster` up to which a founder also looks for the backup of a cluster that
 /// has grown to that list.
 const GROWN_MEMBERS_MAX: usize = 9;
@@ -34,100 +24,143 @@ const GROWN_MEMBERS_MAX: usize = 9;
 /// The bits of a cluster ID that a restore does not change: see `Membership::beginning_with`.
 const BITS_KEPT_BY_RESTORE: u64 = 0xffff_0000_0000_ffff;
 
-/// A check that had no listing when the member started.
-pub(crate) struct PendingCheck {
-    listing: oneshot::Receiver<Vec<DirectoryName>>,
-    cluster_ids: ClusterIds,
-}
-
-/// The result of a look at the backup.
+/// A search that continues in the background until the bucket answers, or until it is dropped.
 #[derive(Default)]
 pub(crate) struct BackupCheck {
-    /// The directories with a backup of this cluster.
+    answer: Option<oneshot::Receiver<Vec<DirectoryName>>>,
+    /// The directories with a state of this cluster that the start would not bring back.
     found: Vec<DirectoryName>,
-    /// The URL that was listed.
-    location: String,
-    /// The rest of the check, if the bucket has not answered.
-    pub(crate) pending: Option<PendingCheck>,
-}
-
-/// Lists the backup before a founder's first start, and waits at most `limit` for the result.
-///
-/// # Errors
-/// If no thread can be started.
-pub(crate) async fn check(
-    settings: &Settings,
-    limit: Duration,
-) -> Result<BackupCheck, MemberError> {
-    let Some(Ok(backup)) = &settings.backup else { return Ok(BackupCheck::default()) };
-    let cluster_ids = ClusterIds::of(&settings.founding.cluster);
-    let mut listing = start_listing(backup.location.clone())?;
-    let unreported = limit.min(REPORT_WAIT_AFTER);
-    let mut listed = timeout(unreported, &mut listing).await;
-    if listed.is_err() {
-        tracing::warn!(url = %backup.location, "waiting for the bucket before creating the cluster");
-        listed = timeout(limit - unreported, &mut listing).await;
-    }
-    let Ok(Ok(directories)) = listed else {
-        tracing::warn!(
-            url = %backup.location,
-            "cannot check whether --backup-url holds an earlier backup of this cluster; starting, \
-             and checking again later"
-        );
-        let pending = Some(PendingCheck { listing, cluster_ids });
-        return Ok(BackupCheck { pending, ..BackupCheck::default() });
-    };
-    let found = cluster_ids.select(directories);
-    Ok(BackupCheck { found, location: backup.location.to_string(), pending: None })
 }
 
 impl BackupCheck {
-    pub(crate) fn has_found(&self) -> bool {
-        !self.found.is_empty()
+    /// Waits for the bucket, and returns whether it has such a directory. A call that is cancelled
+    /// can be repeated.
+    ///
+    /// # Errors
+    /// If no thread can be started.
+    pub(crate) async fn has_found(&mut self, settings: &Settings) -> Result<bool, MemberError> {
+        let answer = match &mut self.answer {
+            Some(answer) => answer,
+            None => self.answer.insert(Search::of(settings).start()?),
+        };
+        let panicked = |_| MemberError::Panicked("the check of the backup has failed".to_owned());
+        self.found = answer.await.map_err(panicked)?;
+        Ok(!self.found.is_empty())
     }
 
     /// The error of a founder that does not start because of what was found.
     pub(crate) fn refusal(&self, settings: &Settings) -> MemberError {
-        let BackupCheck { found, location, .. } = self;
         let data_dir = settings.data_dir.display();
-        MemberError::Founding(format!(
-            "{data_dir} is empty, but --backup-url holds a backup of this cluster ({}), so this \
-             member does not create an empty one. If its volume is not mounted, mount it. If other \
-             members have the data, start them first. If all data is lost, start all members with \
-             --restore-url={location} (`synod backup list` shows the values for \
-             --restore-cluster). To create a new cluster on purpose, use another --backup-url or \
-             another --initial-cluster-token",
-            names(found)
-        ))
+        let location = backup_location(settings);
+        let names = Vec::from_iter(self.found.iter().map(DirectoryName::to_string)).join(", ");
+        let on_purpose = "use another --backup-url or another --initial-cluster-token";
+        MemberError::Founding(if settings.restore.is_some() {
+            format!(
+                "{data_dir} is empty, but this cluster was restored before, and --backup-url holds \
+                 its later writes, so this member does not restore older data. If its volume is not \
+                 mounted, mount it. To get the newest data, start all members with \
+                 --restore-url={location} --restore-cluster={names} as their only --restore flags. \
+                 To restore other data on purpose, {on_purpose}"
+            )
+        } else {
+            format!(
+                "{data_dir} is empty, but --backup-url holds a backup of this cluster ({names}), so \
+                 this member does not create an empty one. If its volume is not mounted, mount it. \
+                 If other members have the data, start them first. If all data is lost, start all \
+                 members with --restore-url={location} (`synod backup list` shows the values for \
+                 --restore-cluster). To create a new cluster on purpose, {on_purpose}"
+            )
+        })
     }
 }
 
-impl PendingCheck {
-    /// Waits for the listing, and raises the alert if it shows a backup of this cluster that this
-    /// cluster has not written.
-    pub(crate) async fn finish(self, node: Handle) {
-        let Ok(directories) = self.listing.await else { return };
-        let mut found = self.cluster_ids.select(directories);
-        if found.is_empty() {
-            return;
+/// Says why a founder does not start yet.
+pub(crate) fn log_wait(settings: &Settings) {
+    tracing::warn!(
+        url = %backup_location(settings),
+        "waiting for the bucket before creating the cluster, because it may hold this cluster's data"
+    );
+}
+
+fn backup_location(settings: &Settings) -> &Location {
+    let Some(Ok(backup)) = &settings.backup else { panic!("only a backup is checked") };
+    &backup.location
+}
+
+/// What to look for.
+struct Search {
+    location: Location,
+    cluster_ids: ClusterIds,
+    restore: Option<RestoreSource>,
+}
+
+/// Where a start gets its data.
+enum RestoreSource {
+    /// The directory at `--backup-url` whose name contains this text.
+    Directory(String),
+    /// A snapshot file, or another cluster's backup.
+    Elsewhere,
+}
+
+impl Search {
+    fn of(settings: &Settings) -> Search {
+        let location = backup_location(settings).clone();
+        let restore = settings.restore.as_ref().map(|restore| {
+            // The same place may have two URLs, but the name of a directory is unique.
+            if restore.location == location || !restore.cluster.is_empty() {
+                RestoreSource::Directory(restore.cluster.to_lowercase())
+            } else {
+                RestoreSource::Elsewhere
+            }
+        });
+        Search { location, cluster_ids: ClusterIds::of(&settings.founding.cluster), restore }
+    }
+
+    /// Searches on another thread, until that succeeds or the receiver is dropped.
+    fn start(self) -> Result<oneshot::Receiver<Vec<DirectoryName>>, MemberError> {
+        let (mut sender, receiver) = oneshot::channel();
+        let work = async move || {
+            let directories = tokio::select! {
+                directories = self.run_with_retries() => directories,
+                () = sender.closed() => return,
+            };
+            // The member may have stopped.
+            let _ = sender.send(directories);
+        };
+        System::start("backup-check", work)
+            .map_err(|error| MemberError::Start(std::io::Error::other(error)))?;
+        Ok(receiver)
+    }
+
+    async fn run_with_retries(&self) -> Vec<DirectoryName> {
+        let mut is_logged = false;
+        loop {
+            match self.run().await {
+                Ok(directories) => return directories,
+                Err(error) if !is_logged => {
+                    tracing::warn!(url = %self.location, %error, "cannot list --backup-url; retrying");
+                    is_logged = true;
+                }
+                Err(_) => {}
+            }
+            sleep(LISTING_RETRY).await;
         }
-        // A leader commits the name of its directory before it uploads, so after a barrier this
-        // member knows that name.
-        while node.read_barrier().await.is_err() {
-            sleep(RETRY).await;
-        }
-        let own = DirectoryName::of(node.identity().cluster, &node.store().read());
-        found.retain(|directory| Some(*directory) != own);
-        if found.is_empty() {
-            return;
-        }
-        node.count_history_conflict();
-        tracing::error!(
-            directories = names(&found),
-            "this cluster was created empty, but --backup-url holds an earlier backup of it. If \
-             its data was lost, stop all members, move their data directories away, and start them \
-             with --restore-url and --restore-cluster"
-        );
+    }
+
+    async fn run(&self) -> Result<Vec<DirectoryName>, Error> {
+        let client = Client::new(self.location.open()?, Arc::new(System));
+        let client =
+            client.on_retry(|error| tracing::warn!(%error, "cannot list --backup-url; retrying"));
+        let own = self.cluster_ids.select(DirectoryName::list(&client).await?);
+        let Some(source) = &self.restore else { return Ok(own) };
+        // Flags for a restore can be left over only if the cluster's newest backup is that of a
+        // restored cluster. A restore of that very backup loses nothing by mistake.
+        let newest = DirectoryName::written_last(&client, &own).await?;
+        let is_hidden = |directory: &DirectoryName| {
+            let is_source = matches!(source, RestoreSource::Directory(part) if directory.to_string().contains(part));
+            self.cluster_ids.is_restored(directory.cluster) && !is_source
+        };
+        Ok(Vec::from_iter(newest.filter(is_hidden)))
     }
 }
 
@@ -160,50 +193,15 @@ impl ClusterIds {
         self.0.iter().any(|id| id & BITS_KEPT_BY_RESTORE == cluster & BITS_KEPT_BY_RESTORE)
     }
 
+    /// Whether a restore has changed this ID, which must be one of this cluster's.
+    fn is_restored(&self, cluster: u64) -> bool {
+        !self.0.contains(&cluster)
+    }
+
     fn select(&self, mut directories: Vec<DirectoryName>) -> Vec<DirectoryName> {
         directories.retain(|directory| self.contains(directory.cluster));
         directories
     }
-}
-
-/// Lists the URL on another thread, until that succeeds or the receiver is dropped.
-fn start_listing(location: Location) -> Result<oneshot::Receiver<Vec<DirectoryName>>, MemberError> {
-    let (mut sender, receiver) = oneshot::channel();
-    let work = async move || {
-        let directories = tokio::select! {
-            directories = list_with_retries(&location) => directories,
-            () = sender.closed() => return,
-        };
-        // The member may have stopped.
-        let _ = sender.send(directories);
-    };
-    System::start("backup-check", work)
-        .map_err(|error| MemberError::Start(std::io::Error::other(error)))?;
-    Ok(receiver)
-}
-
-async fn list_with_retries(location: &Location) -> Vec<DirectoryName> {
-    let mut is_logged = false;
-    loop {
-        match list(location).await {
-            Ok(directories) => return directories,
-            Err(error) if !is_logged => {
-                tracing::warn!(url = %location, %error, "cannot list --backup-url; retrying");
-                is_logged = true;
-            }
-            Err(_) => {}
-        }
-        sleep(LISTING_RETRY).await;
-    }
-}
-
-async fn list(location: &Location) -> Result<Vec<DirectoryName>, Error> {
-    let client = Client::new(location.open()?, Arc::new(System));
-    DirectoryName::list(&client).await
-}
-
-fn names(directories: &[DirectoryName]) -> String {
-    directories.iter().map(DirectoryName::to_string).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]

@@ -4,15 +4,16 @@
 //! on each of three machines, three clusters serve behind the same endpoints, and none dials
 //! another. The same happens if each member is started with `--force-new-cluster`.
 //!
-//! Such a member cannot refuse to start, because a correct recovery begins the same way: one member
-//! continues alone with its old flags, and the others are added later. The difference is whether
-//! the others serve too. So the member asks them, and if they do, raises the alert on
-//! `synod_history_conflicts_total`. It never stops, because nothing shows which of the clusters is
-//! wanted.
+//! A correct recovery begins the same way: one member continues alone with its old flags, and the
+//! others are added later. The difference is whether the others serve too. So the member asks them.
+//! A recovered cluster of one does not serve beside another cluster: it asks before it admits
+//! clients, and stops if it finds one later. Any other cluster may merely have outdated flags, so it
+//! only raises the alert on `synod_history_conflicts_total`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use synod::joining::remote::{self, Occupant};
 use synod_front::backend::{Backend, MemberInfo};
 use synod_net::{Address, PeerSecurity};
@@ -27,6 +28,11 @@ const FIRST_PAUSE: Duration = Duration::from_millis(500);
 /// The longest pause between two requests to a member that `--initial-cluster` lists, and that the
 /// cluster does not have.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The pause between two requests of a recovered cluster of one, which acknowledges writes meanwhile.
+const PAUSE_ALONE: Duration = Duration::from_secs(1);
+/// How long a recovered cluster of one waits for answers before it admits clients. The listed
+/// machines are usually dead.
+const FIRST_ROUND_MAX: Duration = Duration::from_millis(500);
 /// A conflict that lasts is counted again after this time, because the alert looks only at the last
 /// hour.
 const REPORT_INTERVAL: Duration = Duration::from_secs(600);
@@ -36,6 +42,8 @@ struct ListedPeer {
     name: String,
     urls: Vec<Address>,
     reported_at: Option<Instant>,
+    /// Whether it served another cluster when it was last asked.
+    was_rival: bool,
 }
 
 /// Asks the listed members whether they serve another cluster.
@@ -44,10 +52,16 @@ pub(crate) struct ListedPeers {
     security: Arc<PeerSecurity>,
     /// How to get one cluster, for the log.
     remedy: String,
+    /// Whether this member was restored as a cluster of one, or forced to continue alone.
+    is_recovered_alone: bool,
 }
 
 impl ListedPeers {
-    pub(crate) fn new(settings: &Settings, security: &Arc<PeerSecurity>) -> ListedPeers {
+    pub(crate) fn new(
+        settings: &Settings,
+        security: &Arc<PeerSecurity>,
+        is_recovered_alone: bool,
+    ) -> ListedPeers {
         let mut peers = Vec::new();
         for (name, urls) in &settings.founding.cluster.members {
             if *name != settings.name {
@@ -55,30 +69,81 @@ impl ListedPeers {
                     name: name.clone(),
                     urls: urls.clone(),
                     reported_at: None,
+                    was_rival: false,
                 });
             }
         }
         let remedy = format!(
-            "save a snapshot of each cluster. Then keep one of them, and add the other members to \
+            "compare their data with `synod recover`. Then keep one of the clusters, and add the other members to \
              it with empty data directories; or {}. If the clusters are separate on purpose, \
              remove the peer from --initial-cluster",
             restore_everywhere(settings)
         );
-        ListedPeers { peers, security: security.clone(), remedy }
+        ListedPeers { peers, security: security.clone(), remedy, is_recovered_alone }
     }
 
-    /// Runs until the member stops. It sends nothing while the cluster has all listed members.
-    pub(crate) async fn watch(mut self, node: Handle) {
-        if self.peers.is_empty() || !node.opened().await {
-            return;
+    /// Whether this member must not serve beside another cluster.
+    fn yields(&self, node: &Handle) -> bool {
+        let voters = || node.members().iter().filter(|member| !member.is_learner).count();
+        self.is_recovered_alone && voters() == 1
+    }
+
+    fn refusal(&self, peer: &ListedPeer) -> String {
+        format!(
+            "this member was recovered as a cluster of one, but {} of --initial-cluster serves \
+             another cluster at {}, and clients would write to both. To get one cluster, {}",
+            peer.name,
+            join(&peer.urls),
+            self.remedy
+        )
+    }
+
+    /// Asks the listed members once, before clients are admitted. Of two members that start
+    /// together, at least one finds the other, because each answers before it asks.
+    ///
+    /// # Errors
+    /// If this member must not serve.
+    pub(crate) async fn check_first(&self, node: &Handle) -> Result<(), String> {
+        if !self.yields(node) {
+            return Ok(());
+        }
+        let ask = async |peer| {
+            (peer, ListedPeer::serves_another_cluster(peer, node, &self.security).await)
+        };
+        let mut answers = FuturesUnordered::from_iter(self.peers.iter().map(ask));
+        let first_rival = async {
+            while let Some((peer, is_rival)) = answers.next().await {
+                if is_rival {
+                    return Err(self.refusal(peer));
+                }
+            }
+            Ok(())
+        };
+        tokio::time::timeout(FIRST_ROUND_MAX, first_rival).await.unwrap_or(Ok(()))
+    }
+
+    /// Returns only with the reason why this member must stop. It sends nothing while the cluster
+    /// has all listed members.
+    pub(crate) async fn watch(mut self, node: &Handle) -> String {
+        if self.peers.is_empty() {
+            return std::future::pending().await;
         }
         let mut pause = FIRST_PAUSE;
         loop {
             tokio::time::sleep(pause).await;
-            pause = PAUSE_MAX.min(pause * 2);
-            for peer in &mut self.peers {
+            let yields = self.yields(node);
+            pause = if yields { PAUSE_ALONE } else { PAUSE_MAX.min(pause * 2) };
+            for position in 0..self.peers.len() {
+                let is_rival =
+                    self.peers[position].serves_another_cluster(node, &self.security).await;
+                // A member that is about to refuse its own start answers for a moment too.
+                if is_rival && yields && self.peers[position].was_rival {
+                    return self.refusal(&self.peers[position]);
+                }
+                let peer = &mut self.peers[position];
+                peer.was_rival = is_rival;
                 let is_due = peer.reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL);
-                if !is_due || !peer.serves_another_cluster(&node, &self.security).await {
+                if !is_rival || !is_due {
                     continue;
                 }
                 peer.reported_at = Some(Instant::now());
@@ -124,6 +189,10 @@ impl ListedPeer {
 
 /// Whether the page describes another cluster than the one with this history and these members.
 fn is_another_cluster(page: &Page, history: Option<u64>, members: &[MemberInfo]) -> bool {
+    // Old members without a quorum serve no writes. A cluster of one is about to have a leader.
+    if page.leads != Some(true) && page.members.len() > 1 {
+        return false;
+    }
     // Restores of one snapshot may have the same cluster ID and member ID, but each begins a
     // history of its own.
     if let (Some(own), Some(theirs)) = (history, page.history)
@@ -143,9 +212,7 @@ fn is_another_cluster(page: &Page, history: Option<u64>, members: &[MemberInfo])
 pub(crate) fn warn_if_restored_alone(settings: &Settings, membership: &Membership) {
     let listed = &settings.founding.cluster.members;
     let addresses = membership.addresses();
-    let is_restored_alone =
-        membership.is_restored() && membership.founders.len() == 1 && addresses.len() == 1;
-    if !is_restored_alone || listed.len() == 1 {
+    if !membership.is_restored_alone() || addresses.len() > 1 || listed.len() == 1 {
         return;
     }
 

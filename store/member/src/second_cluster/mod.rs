@@ -5,10 +5,13 @@
 //!
 //! | module | the accident | the evidence |
 //! |---|---|---|
-//! | `earlier_backup` | all members have lost their disks, and would create an empty cluster | the backup at `--backup-url` |
+//! | `record`, `volume` | the volume is not mounted; the only founder of a grown cluster has a new disk | a record outside the volume |
+//! | `nearby` | `--data-dir` or the program's name has changed | the member's data in a directory close by |
+//! | `earlier_backup` | all members have lost their disks | the backup at `--backup-url` |
 //! | `listed_peers` | each member was restored, or forced to continue, as a cluster of one | the other members of `--initial-cluster` |
-//! | `lone_founder` | the only founder loses its disk, while no member dials it | none, so it warns beforehand |
 
 pub(crate) mod earlier_backup;
 pub(crate) mod listed_peers;
-pub(crate) mod lone_founder;
+pub(crate) mod nearby;
+pub(crate) mod record;
+mod volume;

@@ -108,7 +108,7 @@ pub(super) async fn restore(
         Choice::OwnSnapshot(store) => (*store, None),
     };
     let revision = store.revision();
-    restore::lay_out(settings, lock, Membership::find(settings)?, store, options.bump)?;
+    restore::lay_out(settings, lock, Membership::find(settings)?, store, options.revisions)?;
     // The running member keeps serving the choice, for peers that restart before their download is
     // complete.
     let path = Paths::of(&settings.data_dir).state.join(RESTORE_FILE);
@@ -132,7 +132,8 @@ async fn peers_choice(
 /// Reads the bucket to decide which state the flags mean.
 async fn choose(settings: &Settings) -> Result<Choice, MemberError> {
     let options = options(settings);
-    // A WebDAV directory can be downloaded too, so a backup takes precedence.
+    // A WebDAV directory can be downloaded too, so a backup takes precedence. A plain web server
+    // refuses the listing, or answers it with something else.
     let is_snapshot = async |client: &Client| match Bucket::all(client, None, "").await {
         Ok(_) => Ok(false),
         Err(unreachable @ (Error::Unreachable(_) | Error::Unavailable(_))) => Err(unreachable),

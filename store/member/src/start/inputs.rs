@@ -19,6 +19,21 @@ use crate::identity_file::Membership;
 use crate::layout::{Paths, leftovers};
 use crate::node::cluster_page::{self, Page};
 use crate::protocol::DiskLoss;
+use crate::second_cluster::nearby::{self, NearbyData};
+use crate::second_cluster::record::{FoundRecord, RecordKeeper};
+
+/// What the machine has of an earlier member, outside its data directory.
+#[derive(Default)]
+pub(super) struct Traces {
+    pub(super) record: Option<FoundRecord>,
+    pub(super) nearby: Option<NearbyData>,
+}
+
+impl Traces {
+    pub(super) fn find(settings: &Settings) -> Traces {
+        Traces { record: RecordKeeper::new(settings).find(), nearby: nearby::find(settings) }
+    }
+}
 
 /// Returns what the directory holds, and its identity if it has one.
 pub(super) fn examine(settings: &Settings) -> Result<(Contents, Option<Membership>), MemberError> {
@@ -50,7 +65,7 @@ fn examine_member(settings: &Settings, stored: &Membership) -> Result<Contents, 
 }
 
 /// What the flags ask of the member with this identity.
-pub(super) fn request(settings: &Settings, membership: &Membership) -> Request {
+pub(super) fn request(settings: &Settings, membership: &Membership, traces: &Traces) -> Request {
     let founding = &settings.founding;
     let identity = LoneFounder {
         id: membership.member,
@@ -78,6 +93,8 @@ pub(super) fn request(settings: &Settings, membership: &Membership) -> Request {
         replaces_itself: settings.auto_replace,
         awaits_scaling: settings.auto_scale,
         has_backup: matches!(settings.backup, Some(Ok(_))),
+        record: traces.record.as_ref().map(FoundRecord::evidence),
+        nearby: traces.nearby.as_ref().map(|data| data.member),
         can_continue_alone: engine::can_continue_alone(protocol.consensus, identity.id, &founders),
         may_lose_disk: protocol.disk_loss != DiskLoss::Forbidden,
         ..Request::new(identity, applicant, entry)

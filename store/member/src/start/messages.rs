@@ -9,17 +9,19 @@ use synod_core::NodeId;
 use synod_net::Address;
 use synod_node::start::{Obstacle, Refusal, RestoredState, Start};
 
-use super::inputs::own_urls;
+use super::inputs::{Traces, own_urls};
 use crate::config::Settings;
 use crate::error::MemberError;
 use crate::identity_file::Membership;
 use crate::layout::Paths;
 use crate::remedy;
+use crate::second_cluster::record::FoundRecord;
 
 /// One sentence with the fault, and the remedy.
 pub(super) fn describe_refusal(
     settings: &Settings,
     start: &Start,
+    traces: &Traces,
     refusal: Refusal,
     inquiry: &Inquiry,
 ) -> MemberError {
@@ -59,6 +61,42 @@ pub(super) fn describe_refusal(
                 survey.0[peer].0,
                 inquiry.page(peer).cluster
             )
+        }
+        Refusal::VolumeAbsent
+            if let Some(record) = &traces.record
+                && let Some(mount_point) = &record.absent_mount =>
+        {
+            format!(
+                "{directory} is empty, and its volume is not mounted at {}, so this member does not \
+                 create a cluster there: mount the volume. {}",
+                mount_point.display(),
+                on_purpose(record)
+            )
+        }
+        Refusal::UnlistedPeers if let Some(record) = &traces.record => format!(
+            "{directory} is empty, but its member had peers that --initial-cluster does not list \
+             ({}), so it does not create a second cluster. If its volume is not mounted, mount it. \
+             Otherwise start those members. {}. {}",
+            record.unlisted_peers.join(", "),
+            remedy::replacement(settings, "ID"),
+            on_purpose(record)
+        ),
+        Refusal::DataNearby if let Some(nearby) = &traces.nearby => {
+            let other = nearby.directory.display();
+            if nearby.is_etcds {
+                format!(
+                    "{directory} is empty, but {other} has data of etcd, so this member does not \
+                     serve an empty store beside it: move the data with `synod migrate --from-dir \
+                     {other} -- FLAGS`. To create a new cluster on purpose, use a --data-dir \
+                     elsewhere"
+                )
+            } else {
+                format!(
+                    "{directory} is empty, but {other} has this member's data: start with \
+                     --data-dir={other}. To create a new cluster on purpose, use another \
+                     --initial-cluster-token, or move that directory away"
+                )
+            }
         }
         Refusal::ForceUnsupported => format!(
             "--force-new-cluster: --protocol={protocol} does not let a member continue alone; save \
@@ -115,6 +153,14 @@ pub(super) fn describe_refusal(
         other => format!("the start is refused ({other:?}): {}", survey.summary()),
     };
     MemberError::Join(text)
+}
+
+/// How to override the machine's record.
+fn on_purpose(record: &FoundRecord) -> String {
+    format!(
+        "To create a new cluster on purpose, use another --initial-cluster-token, or delete {}",
+        record.file.display()
+    )
 }
 
 /// A sentence on the peer that has applied the most, if that is more than this member has. After
@@ -240,8 +286,7 @@ pub(super) fn log_ignored_force(settings: &Settings, membership: &Membership) {
     } else {
         tracing::warn!(
             data_dir = %settings.data_dir.display(),
-            "--force-new-cluster: the directory has no member, so the cluster starts empty; if its \
-             volume is not mounted, stop this member and mount it"
+            "--force-new-cluster: the directory has no member, so the cluster starts empty"
         );
     }
 }

@@ -21,6 +21,7 @@ use synod::joining::remote;
 use synod_net::{Identity, PageFuture, PeerListener, PeerSecurity};
 use synod_node::start::{Contents, Refusal, Start, StateFiles, Step};
 
+use self::inputs::Traces;
 use crate::config::{ClusterState, Settings};
 use crate::error::MemberError;
 use crate::identity_file::Membership;
@@ -34,7 +35,6 @@ pub(crate) struct Launch {
     pub(crate) membership: Membership,
     /// Whether it continues as a cluster of one.
     pub(crate) forces: bool,
-    pub(crate) backup_check: BackupCheck,
 }
 
 impl Launch {
@@ -101,7 +101,9 @@ impl Starter<'_> {
             tracing::warn!(%reason, "this member's data cannot be used; asking the cluster to replace it");
         }
         let identity = stored.clone().unwrap_or_else(|| Membership::from_flags(settings));
-        let start = Start::new(contents, StateFiles::New, inputs::request(settings, &identity));
+        let traces = if stored.is_none() { Traces::find(settings) } else { Traces::default() };
+        let request = inputs::request(settings, &identity, &traces);
+        let start = Start::new(contents, StateFiles::New, request);
         if let Some(wrong) = &settings.founding.trouble
             && start.is_applicant()
         {
@@ -128,7 +130,8 @@ impl Starter<'_> {
             let directory = synod_wal::RealDisk::read_only(&identity.paths.state)?;
             inquiry.watch_holder(&directory, settings.witness.stores.clone());
         }
-        let conclusion = self.take_steps(inquiry, &start, contents, &restored_state).await?;
+        let conclusion =
+            self.take_steps(inquiry, &start, contents, &traces, &restored_state).await?;
         if let Some(port) = port {
             port.close().await;
         }
@@ -140,6 +143,7 @@ impl Starter<'_> {
         mut inquiry: Inquiry<'_>,
         start: &Start,
         contents: Contents,
+        traces: &Traces,
         restored_state: &OnceLock<String>,
     ) -> Result<Conclusion, MemberError> {
         let Starter { settings, security, lock, .. } = self;
@@ -147,16 +151,20 @@ impl Starter<'_> {
         let (membership, forces) = loop {
             let step = inquiry.next_step().await.map_err(|refusal| match refusal {
                 Refusal::EarlierBackup => backup_check.refusal(settings),
-                refusal => messages::describe_refusal(settings, start, refusal, &inquiry),
+                refusal => messages::describe_refusal(settings, start, traces, refusal, &inquiry),
             })?;
             match step {
                 Step::Wait(obstacle) => {
                     messages::log_wait(settings, start, obstacle, inquiry.survey())
                 }
-                Step::CheckBackup(limit) => {
-                    backup_check = earlier_backup::check(settings, limit).await?;
-                    inquiry.note_backup(backup_check.has_found());
-                }
+                Step::CheckBackup => tokio::select! {
+                    has_found = backup_check.has_found(settings) => inquiry.note_backup(has_found?),
+                    () = inquiry.pause() => {
+                        if inquiry.is_report_due() {
+                            earlier_backup::log_wait(settings);
+                        }
+                    }
+                },
                 Step::Restore(state) => {
                     let choice = from_backup::find(settings, state, inquiry.survey(), security);
                     if let Some(choice) = choice.await? {
@@ -195,7 +203,7 @@ impl Starter<'_> {
         if settings.force_new_cluster && !forces {
             messages::log_ignored_force(settings, &membership);
         }
-        Ok(Conclusion::Launch(Launch { membership, forces, backup_check }))
+        Ok(Conclusion::Launch(Launch { membership, forces }))
     }
 
     /// Answers on the peer ports that this process has no data, if that is so. Once

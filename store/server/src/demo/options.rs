@@ -220,6 +220,8 @@ impl Options {
         // `synod demo stop` should look like a crash to the peers, and after Ctrl-C no peer is left
         // to take over.
         settings.stops_abruptly = true;
+        // A demo leaves nothing outside its directory.
+        settings.record_places.clear();
         // The demo runs beside a browser, in which any site's page can send requests to loopback.
         settings.serving.access = Access::for_local_pages(ports.dashboard);
         Ok(settings)
