@@ -36,7 +36,7 @@ pub fn write(path: &Path, suite: &str, cases: &[Case]) -> anyhow::Result<()> {
     // Only `/` and the empty path have no parent. Writing to either fails below.
     let directory = path.parent().unwrap_or(path);
     std::fs::create_dir_all(directory)
-        .and_then(|()| std::fs::write(path, document(suite, cases)))
+        .and_then(|()| synod_output::write(path, synod_output::Kind::JUnit, document(suite, cases)))
         .with_context(|| format!("cannot write --junit {}", path.display()))
 }
 

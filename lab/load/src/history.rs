@@ -45,6 +45,7 @@ struct Open {
 
 impl Book {
     pub(crate) fn create(path: &Path) -> io::Result<Rc<RefCell<Book>>> {
+        synod_output::check(path, synod_output::Kind::History, &[])?;
         let mut file = HistoryFile::create(path)?;
         file.write_header(&json!({ "model": "register", "initial": null }));
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();

@@ -1,7 +1,5 @@
 //! The `backup` command: lists, verifies and restores what `synod serve --backup-url` has uploaded.
 
-#![expect(clippy::disallowed_methods, reason = "commands serve no clients")]
-
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -139,6 +137,7 @@ async fn verify(format: Format, source: &Source, max_age: Option<Duration>) -> R
     let is_shared = reports.iter().any(|report| !report.branches.is_empty());
     // Only the newest backup must meet `--max-age`: the others belong to former clusters.
     let age = reports.iter().filter_map(|report| report.age).min();
+    let are_concurrent = have_overlapped(&reports);
     let is_damaged =
         |report: &Report| report.catalog.stranded().is_some() && report.catalog.has_damage();
     let advice = if reports.iter().any(is_damaged) {
@@ -152,6 +151,11 @@ async fn verify(format: Format, source: &Source, max_age: Option<Duration>) -> R
         !is_shared,
         "copies of a cluster have written to one directory; choose the current one with --cluster"
     );
+    ensure!(
+        max_age.is_none() || !are_concurrent,
+        "several clusters have written to this URL at the same time, so one could hide that \
+         another's backup has stopped; choose one with --cluster"
+    );
     if let Some(age) = age
         && let Some(max_age) = max_age
         && age > max_age
@@ -161,6 +165,18 @@ async fn verify(format: Format, source: &Source, max_age: Option<Duration>) -> R
         );
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Whether two of the clusters have uploaded at the same time, so that neither has succeeded the
+/// other.
+fn have_overlapped(reports: &[Report]) -> bool {
+    let lifetime = |report: &Report| {
+        let ranges = report.catalog.ranges();
+        Some((ranges.first()?.from.time, ranges.last()?.to.time))
+    };
+    let mut lifetimes = Vec::from_iter(reports.iter().filter_map(lifetime));
+    lifetimes.sort();
+    lifetimes.array_windows().any(|[(_, earlier_end), (later_start, _)]| later_start < earlier_end)
 }
 
 /// Checks every object of one cluster's backup, and rehearses a restore of its newest revision.
@@ -310,9 +326,8 @@ async fn restore(
     let directory =
         output.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     rustix::fs::access(directory, Access::WRITE_OK).with_context(unwritable)?;
-    if output.exists() && !output.is_file() {
-        bail!(Usage(format!("--output={}: expected the name of a regular file", output.display())));
-    }
+    synod_output::check(output, synod_output::Kind::Snapshot, &[])
+        .map_err(|why| Usage(format!("--output={}: {why}", output.display())))?;
     let bucket = &Bucket::only(source.buckets().await?, "--cluster")?;
 
     let progress = reporter();

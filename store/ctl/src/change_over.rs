@@ -174,7 +174,7 @@ impl Migration<'_> {
             error = watching => return Err(error),
             followed = following => followed?,
         }
-        self.write_and_verify(replica.follower).await?;
+        self.write_and_verify(replica.follower, &replica.auth).await?;
         let pause = self.stopped_at.map(|at| at.elapsed()).unwrap_or_default();
         say(&format!("the source has refused writes for {:.1} s", pause.as_secs_f64()));
         Ok(())
@@ -276,7 +276,7 @@ impl Migration<'_> {
 
     /// Writes the destination while both sides compute their hashes, and commits it if the hashes
     /// are equal and the source is still stopped. Different hashes give an `Outdated` error.
-    async fn write_and_verify(&mut self, follower: Follower) -> Result<()> {
+    async fn write_and_verify(&mut self, follower: Follower, auth: &Auth) -> Result<()> {
         let mut store = follower.finish();
         let last = store.revision();
         let keys = store.keys_held();
@@ -294,6 +294,8 @@ impl Migration<'_> {
             self.source.last_revision().await? == last && self.source.status().await?.is_stopped,
             "the source accepts writes again, because its alarm was disarmed during the change-over; start again"
         );
+        // The alarm does not stop changes of users and roles, and the hash does not cover them.
+        check_auth(self.source.compare_auth(auth).await?)?;
         // A compaction at revision 1 removes nothing, and no read shows it.
         let is_equally_compacted = ours.compact_revision.max(1) == theirs.compact_revision.max(1);
         if ours.hash != theirs.hash || !is_equally_compacted {

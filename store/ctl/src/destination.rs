@@ -65,6 +65,8 @@ impl Destination {
                 "--into {}: this is a directory; give the name of a file",
                 file.display()
             );
+            synod_output::check(file, synod_output::Kind::Snapshot, &[])
+                .with_context(|| format!("--into {}", file.display()))?;
             scratch_in(file.parent())?;
         }
         if member.is_none() && file.is_none() {
@@ -112,8 +114,8 @@ impl Destination {
         let Some(settings) = &self.member else { return Ok(()) };
         let directories = std::iter::once(&settings.data_dir).chain(&settings.wal_dir);
         let before: Vec<_> = directories.map(|directory| (directory, entries(directory))).collect();
-        // The 0 leaves the revision unchanged, so that clients can continue where they were.
-        let founded = restore::found(settings, store, 0);
+        // No write is missing, so clients can continue where they were.
+        let founded = restore::found(settings, store, restore::Revisions::KEEP);
         // Record new entries after a failure too. Entries that existed before are not ours to
         // remove.
         for (directory, before) in before {
@@ -160,7 +162,7 @@ impl Destination {
         let Some(file) = &self.file else { return String::new() };
         let file = command_line::quote(&file.to_string_lossy());
         format!(
-            "synod snapshot restore {file} FLAGS, for each member of the new cluster (for an etcd cluster, use etcd's own `etcdutl snapshot restore`)"
+            "synod snapshot restore {file} --bump-revision 0 FLAGS, for each member of the new cluster (for an etcd cluster, use etcd's own `etcdutl snapshot restore`)"
         )
     }
 }
@@ -202,7 +204,8 @@ mod tests {
     fn only_a_success_replaces_an_earlier_file() {
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join("saved.db");
-        fs::write(&file, "earlier").expect("a file");
+        let earlier = [0; 512 + 32];
+        fs::write(&file, earlier).expect("a file");
         let migrate = |finish: fn(&Destination)| {
             let destination = Destination::new(Some(file.as_path()), &[], FewerMembers::Refused)
                 .expect("a writable directory")
@@ -212,8 +215,8 @@ mod tests {
             assert_eq!(entries(directory.path()), Some(vec![file.clone()]));
             fs::read(&file).expect("the file")
         };
-        assert_eq!(migrate(Destination::clear), b"earlier");
-        assert_eq!(migrate(Destination::abandon), b"earlier");
-        assert_ne!(migrate(|destination| destination.commit().expect("a rename")), b"earlier");
+        assert_eq!(migrate(Destination::clear), earlier);
+        assert_eq!(migrate(Destination::abandon), earlier);
+        assert_ne!(migrate(|destination| destination.commit().expect("a rename")), earlier);
     }
 }

@@ -2,6 +2,10 @@
 //!
 //! Only keys and values are copied. The destination assigns its own revisions and versions, and its
 //! keys have no leases. To preserve those, use `migrate`.
+//!
+//! A write without an answer is repeated, and its first attempt may still be on its way. So every
+//! write is guarded: it takes effect only if none of its keys has changed since the destination's
+//! last answer.
 
 use std::cell::Cell;
 use std::collections::HashSet;
@@ -16,12 +20,15 @@ use clap::{ArgAction, Args, value_parser};
 use prost::Message;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
+use synod_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use synod_api::etcdserverpb::request_op::Request;
+use synod_api::etcdserverpb::response_op::Response;
 use synod_api::mvccpb::event::EventType;
 use synod_api::mvccpb::{Event, KeyValue};
 use tokio::sync::mpsc::unbounded_channel;
 
 use super::connection::Connection;
+use super::errors::refusal;
 use super::login::Login;
 use super::security::Security;
 use super::session::Session;
@@ -85,6 +92,8 @@ struct Destination<'a> {
     session: Session<'a>,
     /// The number of puts and deletes written so far.
     changes: &'a Cell<u64>,
+    /// The revision of the destination's last answer; `None` if it refuses guarded writes.
+    revision: Option<i64>,
 }
 
 /// Builds the connection to the destination from the `--dest-*` flags, and registers its user.
@@ -123,8 +132,15 @@ pub(super) async fn run(
 ) -> Result<ExitCode> {
     let other = destination_connection(target, mirror).await?;
     let changes = Cell::new(0);
-    let mut destination =
-        Destination { mirror, session: Session::open(&other).await?, changes: &changes };
+    let mut session = Session::open(&other).await?;
+    let revision =
+        match session.call::<pb::TxnResponse>(Method::Txn, &pb::TxnRequest::default()).await {
+            Ok(response) => response.header.map(|header| header.revision),
+            // A protocol without a total order has no linearizable reads, and cannot guard a write.
+            Err(error) if refusal(&error).is_some() => None,
+            Err(error) => return Err(error),
+        };
+    let mut destination = Destination { mirror, session, changes: &changes, revision };
     let mut source = Session::open(connection).await?;
     // The requests have no time limit, because a page of keys may be large.
     source.timeout = None;
@@ -267,24 +283,38 @@ impl Destination<'_> {
         while !rest.is_empty() {
             let (batch, later) = rest.split_at(txn_length(rest, self.mirror.max_txn_ops as usize));
             rest = later;
-            let success = batch.iter().map(|(kind, pair)| {
-                let key = self.renamed(&pair.key);
-                let request = match kind {
-                    EventType::Put => Request::RequestPut(pb::PutRequest {
-                        key,
-                        value: pair.value.clone(),
-                        ..pb::PutRequest::default()
-                    }),
-                    EventType::Delete => Request::RequestDeleteRange(pb::DeleteRangeRequest {
-                        key,
-                        ..pb::DeleteRangeRequest::default()
-                    }),
-                };
-                pb::RequestOp { request: Some(request) }
-            });
-            let txn = pb::TxnRequest { success: success.collect(), ..pb::TxnRequest::default() };
-            self.session.call::<pb::TxnResponse>(Method::Txn, &txn).await?;
+            let renamed = |(kind, pair): &(EventType, KeyValue)| {
+                (*kind, KeyValue { key: self.renamed(&pair.key), ..pair.clone() })
+            };
+            self.write_once(batch.iter().map(renamed).collect()).await?;
             self.changes.set(self.changes.get() + batch.len() as u64);
+        }
+        Ok(())
+    }
+
+    /// Writes the changes of one transaction, so that no attempt overwrites a later write.
+    async fn write_once(&mut self, mut changes: Vec<(EventType, KeyValue)>) -> Result<()> {
+        while !changes.is_empty() {
+            let txn = transaction(&changes, self.revision);
+            let response: pb::TxnResponse = match self.session.call(Method::Txn, &txn).await {
+                // A user who may only write cannot compare.
+                Err(error) if self.revision.is_some() && is_denied(&error) => {
+                    self.revision = None;
+                    continue;
+                }
+                response => response?,
+            };
+            let Some(guard) = self.revision else { return Ok(()) };
+            self.revision = response.header.map(|header| header.revision);
+            if response.succeeded {
+                return Ok(());
+            }
+            // After a single attempt, the keys have changed before this write, which replaces them.
+            // After several, they have this write or a later one.
+            if self.session.was_repeated {
+                let changed = changed_since(&response, guard);
+                changes.retain(|(_, pair)| !changed.contains(&pair.key));
+            }
         }
         Ok(())
     }
@@ -300,13 +330,61 @@ impl Destination<'_> {
     }
 }
 
+fn is_denied(error: &anyhow::Error) -> bool {
+    refusal(error).is_some_and(|why| why.contains("permission denied"))
+}
+
+/// The transaction that makes these changes, unless one of their keys is newer than the revision
+/// `guard`. It then reads the keys.
+fn transaction(changes: &[(EventType, KeyValue)], guard: Option<i64>) -> pb::TxnRequest {
+    let operation = |request| pb::RequestOp { request: Some(request) };
+    let mut txn = pb::TxnRequest::default();
+    for (kind, KeyValue { key, value, .. }) in changes {
+        txn.success.push(operation(match kind {
+            EventType::Put => Request::RequestPut(pb::PutRequest {
+                key: key.clone(),
+                value: value.clone(),
+                ..pb::PutRequest::default()
+            }),
+            EventType::Delete => Request::RequestDeleteRange(pb::DeleteRangeRequest {
+                key: key.clone(),
+                ..pb::DeleteRangeRequest::default()
+            }),
+        }));
+        let Some(guard) = guard else { continue };
+        txn.compare.push(pb::Compare {
+            key: key.clone(),
+            target: CompareTarget::Mod.into(),
+            result: CompareResult::Less.into(),
+            target_union: Some(TargetUnion::ModRevision(guard + 1)),
+            ..pb::Compare::default()
+        });
+        let read = pb::RangeRequest { key: key.clone(), keys_only: true, ..Default::default() };
+        txn.failure.push(operation(Request::RequestRange(read)));
+    }
+    txn
+}
+
+/// The keys that a failed [`transaction`] has found newer than the revision `guard`.
+fn changed_since(response: &pb::TxnResponse, guard: i64) -> HashSet<Bytes> {
+    let mut changed = HashSet::new();
+    for read in &response.responses {
+        if let Some(Response::ResponseRange(range)) = &read.response {
+            let newer = range.kvs.iter().filter(|pair| pair.mod_revision > guard);
+            changed.extend(newer.map(|pair| pair.key.clone()));
+        }
+    }
+    changed
+}
+
 /// How many of these changes fit into one transaction; at least one. A transaction cannot change a
 /// key twice.
 fn txn_length(changes: &[(EventType, KeyValue)], operations_max: usize) -> usize {
     let mut keys = HashSet::new();
     let mut bytes = 0;
     let fits = |(_, pair): &&(EventType, KeyValue)| {
-        bytes += pair.key.len() + pair.value.len();
+        // The guard names each key twice more.
+        bytes += 3 * pair.key.len() + pair.value.len();
         bytes <= TXN_BYTES && keys.insert(pair.key.clone())
     };
     changes.iter().take(operations_max).take_while(fits).count().max(1)

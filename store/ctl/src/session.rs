@@ -42,6 +42,8 @@ pub(super) struct Session<'a> {
     pub(super) timeout: Option<Duration>,
     /// When the last attempt of [`Session::call`] was sent.
     pub(super) sent: Instant,
+    /// Whether the last [`Session::call`] was sent more than once.
+    pub(super) was_repeated: bool,
 }
 
 /// The failures of one call since its last success.
@@ -80,6 +82,7 @@ impl<'a> Session<'a> {
             patience: None,
             timeout: Some(connection.timeout),
             sent: Instant::now(),
+            was_repeated: false,
         }
     }
 
@@ -92,6 +95,7 @@ impl<'a> Session<'a> {
         self.connection.limits.check_request(request.encoded_len())?;
         let mut failures = Failures::default();
         let limit = self.timeout.unwrap_or(Duration::MAX);
+        self.was_repeated = false;
         loop {
             let attempt = async {
                 // A frozen member must not use up the time that another one needs.
@@ -115,6 +119,7 @@ impl<'a> Session<'a> {
                 }
                 Err(error) => self.recover(error, &mut failures).await?,
             }
+            self.was_repeated |= failures.count > 0;
         }
     }
 

@@ -17,7 +17,7 @@ use synod_etcd_files::image::{self as etcd, Status};
 use synod_front::flag_values::boolean;
 use synod_front::service::SECTOR_BYTES;
 use synod_member::config::{self, Invocation, Settings, usage};
-use synod_member::restore::{self, Hash, Image};
+use synod_member::restore::{self, Hash, Image, Revisions};
 
 use super::connection::{Client, Connection};
 use super::errors::explain;
@@ -29,10 +29,13 @@ use crate::member_flags;
 /// `synod snapshot`
 #[derive(Subcommand)]
 pub enum Snapshot {
-    /// Save a snapshot of the store of one member
+    /// Save a snapshot of the store, with all acknowledged writes
     Save {
         /// The file to write
         file: PathBuf,
+        /// Linearizable (l) needs a quorum; serializable (s) saves whatever the endpoint has
+        #[arg(long, default_value = "l", value_parser = ["l", "linearizable", "s", "serializable"], hide_possible_values = true)]
+        consistency: String,
     },
     /// Print what a snapshot file of Synod or etcd contains
     Status {
@@ -42,17 +45,17 @@ pub enum Snapshot {
     /// Create a new cluster from a saved snapshot: prepares the data directory of one member
     ///
     /// Run it once for each member, with the same file and the flags that you will give to that
-    /// member's `synod serve`. Then start the members. Keys, revisions, leases and users are kept;
+    /// member's `synod serve`. Then start the members. Keys, leases and users are kept;
     /// the members of the old cluster are not. Snapshots of etcd can be restored, too. A storage
     /// file that was copied from a data directory has no hash, so it needs `--skip-hash-check`.
     ///
-    /// If clients have continued since the snapshot was saved, raise the revision above what they
-    /// have seen, by the same number on every member: `--bump-revision N --mark-compacted`. Their
-    /// watches then end as compacted, and they read the state again.
+    /// The new cluster skips all revisions that clients can have seen, and compacts. Their watches
+    /// then end as compacted, and they read the state again. For a drill, `--bump-revision 0` keeps
+    /// the revision and the history, as etcdutl does by default.
     #[command(
         after_help = "Example:\n  synod snapshot restore backup.db --name m1 --data-dir /var/lib/synod \\\n    \
         --initial-cluster m1=http://10.0.0.1:2380 \\\n    \
-        --initial-advertise-peer-urls http://10.0.0.1:2380 --bump-revision 1000000000 --mark-compacted"
+        --initial-advertise-peer-urls http://10.0.0.1:2380"
     )]
     Restore {
         /// The file
@@ -72,7 +75,7 @@ impl Snapshot {
 
 pub(super) async fn run(connection: &Connection, snapshot: &Snapshot) -> Result<ExitCode> {
     match snapshot {
-        Snapshot::Save { file } => save(connection, file).await,
+        Snapshot::Save { file, consistency } => save(connection, file, consistency).await,
         offline => self::offline(connection.format, offline),
     }
 }
@@ -87,8 +90,13 @@ pub(super) fn offline(format: Format, snapshot: &Snapshot) -> Result<ExitCode> {
 }
 
 /// Downloads a snapshot of one member's store into `file`, which only its owner can read.
-async fn save(connection: &Connection, file: &Path) -> Result<ExitCode> {
+async fn save(connection: &Connection, file: &Path, consistency: &str) -> Result<ExitCode> {
+    synod_output::check(file, synod_output::Kind::Snapshot, &[])
+        .with_context(|| format!("cannot write {}", file.display()))?;
     let mut client = connection.connect().await?;
+    if consistency.starts_with('s') {
+        client.set_metadata(vec![("synod-consistency".to_owned(), "eventual".to_owned())]);
+    }
     // The file gets its final name once it is complete, so that a partial snapshot is never
     // mistaken for a whole one.
     let mut part = file.as_os_str().to_owned();
@@ -204,15 +212,14 @@ fn status(format: Format, file: &Path) -> Result<ExitCode> {
 
 /// The flags that only `restore` has, as in etcdutl.
 struct RestoreFlags {
-    /// The amount by which the revision is raised (`--bump-revision`).
-    bump: u64,
+    revisions: Revisions,
     hash: Hash,
 }
 
 /// Splits the command line into the [`RestoreFlags`] and the remaining flags, which are the
 /// member's.
 fn restore_flags(flags: &[String]) -> Result<(RestoreFlags, Vec<String>)> {
-    let mut bump = 0;
+    let mut bump = None;
     let mut mark_compacted = false;
     let mut skip_hash_check = false;
     let mut others = Vec::new();
@@ -227,9 +234,9 @@ fn restore_flags(flags: &[String]) -> Result<(RestoreFlags, Vec<String>)> {
         match name {
             "bump-revision" => {
                 let value = value.or_else(|| words.next().map(String::as_str)).unwrap_or_default();
-                bump = value.parse().map_err(|_| {
+                bump = Some(value.parse().map_err(|_| {
                     Usage(format!("--bump-revision={value}: expected a whole number from 0"))
-                })?;
+                })?);
             }
             "mark-compacted" => mark_compacted = switch(name, value)?,
             "skip-hash-check" => skip_hash_check = switch(name, value)?,
@@ -242,17 +249,22 @@ fn restore_flags(flags: &[String]) -> Result<(RestoreFlags, Vec<String>)> {
             _ => others.push(word.clone()),
         }
     }
-    if mark_compacted != (bump > 0) {
+    if mark_compacted != bump.is_some_and(|bump| bump > 0) {
         let why = "--bump-revision and --mark-compacted must be set together, because the skipped revisions do not exist";
         return Err(Usage(why.to_owned()).into());
     }
     let hash = if skip_hash_check { Hash::Skipped } else { Hash::Checked };
-    Ok((RestoreFlags { bump, hash }, others))
+    let revisions = match bump {
+        Some(bump) => Revisions::Bump(bump),
+        None if Style::get().is_etcdctl => Revisions::KEEP,
+        None => Revisions::Skip,
+    };
+    Ok((RestoreFlags { revisions, hash }, others))
 }
 
 /// Creates the data directory of one member of a new cluster from a snapshot file.
 fn restore(file: &Path, flags: &[String]) -> Result<ExitCode> {
-    let (RestoreFlags { bump, hash }, flags) = restore_flags(flags)?;
+    let (RestoreFlags { revisions, hash }, flags) = restore_flags(flags)?;
     // As etcdutl does, ignore the ETCD_ variables: a start script may run this command in the
     // environment that is meant for the member.
     let values = match config::parse(&flags, std::iter::empty())? {
@@ -265,7 +277,7 @@ fn restore(file: &Path, flags: &[String]) -> Result<ExitCode> {
     // etcdutl's directory is the one that etcd uses without --data-dir.
     let suffix = if Style::get().is_etcdctl { "etcd" } else { member_flags::DIRECTORY_SUFFIX };
     let settings = Settings::from_values(&values, suffix)?;
-    restore::restore(&settings, &Image::open(file, hash)?, bump)?;
+    restore::restore(&settings, &Image::open(file, hash)?, revisions)?;
     let members = settings.founding.cluster.by_id().into_iter();
     let mut lines: Vec<_> =
         members.map(|(id, name, urls)| format!("added member {id}: {name}, {urls:?}")).collect();

@@ -16,8 +16,8 @@ use synod_ctl::print::plain;
 ///
 /// Use this command when a cluster has lost its majority permanently. The directory is not changed.
 /// Compare the directories of all remaining members, and continue with the most complete one. If
-/// files are damaged, the command saves what is readable, and lists what is lost. The directory may
-/// be read-only.
+/// files are damaged, the command lists what is lost, and saves the rest only with --accept-loss.
+/// The directory may be read-only.
 #[derive(Args)]
 #[command(
     after_help = "Example:\n  synod recover /var/lib/synod\n  synod recover /var/lib/synod --save last.db\n  \
@@ -36,6 +36,9 @@ pub struct Options {
     /// Save only entries that are known to be committed, and stop at the first lost entry
     #[arg(long, requires = "save")]
     decided: bool,
+    /// Save the state even if damage has cost a part of it
+    #[arg(long, requires = "save")]
+    accept_loss: bool,
     /// Print one JSON object
     #[arg(long)]
     json: bool,
@@ -50,6 +53,11 @@ pub fn run(options: &Options) -> ExitCode {
 /// found, `decided` has only the entries known to be committed, and `everything` also has those
 /// that may be.
 fn recover(options: &Options) -> Result<()> {
+    let cannot_write = |file: &PathBuf| format!("cannot write {}", file.display());
+    if let Some(file) = &options.save {
+        synod_output::check(file, synod_output::Kind::Snapshot, &[])
+            .with_context(|| cannot_write(file))?;
+    }
     // The message includes its cause, so the chain of sources would repeat it.
     let found = examine_or_salvage(&options.directory, options.wal_dir.as_deref())
         .map_err(|error| anyhow::Error::msg(error.to_string()))?;
@@ -62,13 +70,22 @@ fn recover(options: &Options) -> Result<()> {
     plain(report.as_bytes());
     if let Some(file) = &options.save {
         let state = if options.decided { found.decided } else { found.everything };
+        anyhow::ensure!(
+            is_whole(&found.losses, &state) || options.accept_loss,
+            "nothing is saved, because data is lost. Try the other members and the backup first; \
+             to save what is left, add --accept-loss"
+        );
         let revision = state.revision;
-        state.save(file).with_context(|| format!("cannot write {}", file.display()))?;
+        state.save(file).with_context(|| cannot_write(file))?;
         if !options.json {
             plain(format!("saved revision {revision} at {}\n", file.display()).as_bytes());
         }
     }
     Ok(())
+}
+
+fn is_whole(losses: &[String], state: &State) -> bool {
+    losses.is_empty() && state.lost_values.is_empty()
 }
 
 fn as_json(found: &Holding) -> String {
@@ -117,8 +134,10 @@ fn as_text(options: &Options, found: &Holding) -> String {
         let force = format!(
             "synod serve --data-dir {directory} --force-new-cluster ... (the member's other flags as before)"
         );
-        let save =
-            format!("synod recover {directory} --save FILE, then synod snapshot restore FILE ...");
+        let accept = if is_whole(&found.losses, everything) { "" } else { " --accept-loss" };
+        let save = format!(
+            "synod recover {directory} --save FILE{accept}, then synod snapshot restore FILE ..."
+        );
         text += "\nTo continue with this member, once the other members are permanently stopped:\n";
         // `serve` would take a `member/` or `member.lost/` directory for an empty data directory.
         let is_member_directory = || options.directory.join("identity").exists();

@@ -68,11 +68,12 @@ fn show(common: &Common, sheet: &Sheet) -> anyhow::Result<ExitCode> {
     } else if common.prints_text() {
         print!("{}", sheet.text());
     }
-    for (path, text) in
-        [(&common.html, Sheet::html as fn(&Sheet) -> String), (&common.into, Sheet::markdown)]
-    {
+    for (path, kind, text) in [
+        (&common.html, synod_output::Kind::Page, Sheet::html as fn(&Sheet) -> String),
+        (&common.into, synod_output::Kind::Report, Sheet::markdown),
+    ] {
         let Some(path) = path else { continue };
-        std::fs::write(path, text(sheet))
+        synod_output::write(path, kind, text(sheet))
             .map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?;
         if !common.json {
             println!("{}", path.display());

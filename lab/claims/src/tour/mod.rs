@@ -101,6 +101,7 @@ fn tour(options: &Options) -> anyhow::Result<()> {
     };
     // The file is created first, so that a wrong path fails before the experiments run.
     let failed = || format!("cannot write {}", path.display());
+    synod_output::check(path, synod_output::Kind::Page, &[]).with_context(failed)?;
     let mut file = File::create(path).with_context(failed)?;
     let answers: Vec<_> = stops.iter().enumerate().map(visit).collect::<Result<_, _>>()?;
     let page = output::page(&stops, &answers, options.seed, options.playground.as_deref());

@@ -116,8 +116,9 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
     };
     let table = format!("{}\n{}", machine(), results.markdown());
     println!("{table}");
-    let write = |file: &PathBuf, text: String| {
-        fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
+    let write = |file: &PathBuf, kind, text: String| {
+        synod_output::write(file, kind, text)
+            .with_context(|| format!("cannot write {}", file.display()))
     };
     if let Some(file) = &options.json {
         let mut json = results.json();
@@ -126,10 +127,10 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
         json["turns"] = options.turns.into();
         json["seconds"] = options.seconds.into();
         json["compact_every_seconds"] = compact_every.map(|_| period).into();
-        write(file, format!("{json:#}\n"))?;
+        write(file, synod_output::Kind::Results, format!("{json:#}\n"))?;
     }
     if let Some(file) = &options.markdown {
-        write(file, table)?;
+        write(file, synod_output::Kind::Report, table)?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -4,7 +4,6 @@
 //! exactly and separates heartbeats from commits.
 
 use std::fmt::Write as _;
-use std::fs;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -83,7 +82,7 @@ pub(super) async fn run(setting: &Setting<'_>, options: &Options) -> Result<Exit
     let table = table(&lines);
     println!("{table}");
     if let Some(file) = &options.markdown {
-        fs::write(file, format!("{}\n{table}", machine()))
+        synod_output::write(file, synod_output::Kind::Report, format!("{}\n{table}", machine()))
             .with_context(|| format!("cannot write {}", file.display()))?;
     }
     Ok(ExitCode::SUCCESS)

@@ -1,6 +1,6 @@
 //! The flags that all kinds of load share.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -38,6 +38,8 @@ impl Common {
     /// Checks before the run that the page can be written; an existing file is kept until the end.
     pub(super) fn check_page(&self) -> Result<()> {
         let Some(file) = &self.html else { return Ok(()) };
+        synod_output::check(file, synod_output::Kind::Page, &[])
+            .with_context(|| cannot_write(file))?;
         let opened = File::options().create(true).append(true).open(file);
         opened.map(drop).with_context(|| cannot_write(file))
     }
@@ -50,8 +52,12 @@ impl Common {
         }
         let Some(file) = &self.html else { return Ok(()) };
         let typed: Vec<String> = std::env::args().skip(1).collect();
-        fs::write(file, html::page(&[chapter], &format!("synod {}", typed.join(" "))))
-            .with_context(|| cannot_write(file))
+        synod_output::write(
+            file,
+            synod_output::Kind::Page,
+            html::page(&[chapter], &format!("synod {}", typed.join(" "))),
+        )
+        .with_context(|| cannot_write(file))
     }
 }
 

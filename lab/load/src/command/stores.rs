@@ -2,7 +2,6 @@
 //! members.
 
 use std::fmt::Write as _;
-use std::fs;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -76,7 +75,7 @@ pub(super) async fn run(options: &Options) -> Result<ExitCode> {
     let table = table(&stores, &names, &measured, options);
     println!("{table}");
     if let Some(file) = &options.markdown {
-        fs::write(file, format!("{}\n{table}", machine()))
+        synod_output::write(file, synod_output::Kind::Report, format!("{}\n{table}", machine()))
             .with_context(|| format!("cannot write {}", file.display()))?;
     }
     Ok(ExitCode::SUCCESS)

@@ -11,7 +11,8 @@ pub(super) fn write(into: &Path, text: &str) -> anyhow::Result<()> {
         print!("{text}");
         return Ok(());
     }
-    std::fs::write(into, text).map_err(|error| anyhow::anyhow!("{}: {error}", into.display()))?;
+    synod_output::write(into, synod_output::Kind::Report, text)
+        .map_err(|error| anyhow::anyhow!("{}: {error}", into.display()))?;
     println!("{}", into.display());
     Ok(())
 }

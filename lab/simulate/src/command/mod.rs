@@ -326,7 +326,12 @@ fn record(
         print!("{content}");
         return Ok(());
     }
-    std::fs::write(path, content)
+    let kind = if extension == Some("html") {
+        synod_output::Kind::Page
+    } else {
+        synod_output::Kind::Trace
+    };
+    synod_output::write(path, kind, content)
         .map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?;
     eprintln!("{} events written to {}", outcome.happenings.len(), path.display());
     Ok(())
@@ -345,7 +350,8 @@ fn write_history(
     let model = store::history::model(outcome.level);
     let name = format!("{}, seed {}", simulator.name(), options.run.seed);
     let lines = store::lines::lines(&name, &outcome.records, model);
-    std::fs::write(path, lines).map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?;
+    synod_output::write(path, synod_output::Kind::History, lines)
+        .map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?;
     let shown = path.display();
     eprintln!("{} operations written; `synod check {shown}` judges them", outcome.records.len());
     Ok(())

@@ -90,8 +90,12 @@ pub(super) fn run(options: &Options) -> anyhow::Result<ExitCode> {
     if options.into.as_os_str() == "-" {
         print!("{}", hunt.report(simulator.name(), &found));
     } else {
-        std::fs::write(&options.into, hunt.page(simulator.name(), &found))
-            .map_err(|error| anyhow::anyhow!("{}: {error}", options.into.display()))?;
+        synod_output::write(
+            &options.into,
+            synod_output::Kind::Report,
+            hunt.page(simulator.name(), &found),
+        )
+        .map_err(|error| anyhow::anyhow!("{}: {error}", options.into.display()))?;
     }
     let all = found.iter().all(Finding::is_found);
     Ok(if all { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -49,7 +49,12 @@ pub(super) fn run(options: &Options) -> anyhow::Result<ExitCode> {
 
 fn write(folder: &Path, name: &str, content: &str) -> anyhow::Result<()> {
     let path = folder.join(name);
-    std::fs::write(&path, content)
+    let kind = if name.ends_with(".svg") {
+        synod_output::Kind::Figure
+    } else {
+        synod_output::Kind::Report
+    };
+    synod_output::write(&path, kind, content)
         .map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?;
     progress::clear();
     println!("{}", path.display());
