@@ -56,7 +56,8 @@ pub(crate) fn start_on_unix_socket(cluster: &Cluster, member: &Member) -> Proces
 #[track_caller]
 pub(crate) fn restore_snapshot(member: &Member, file: &Path) {
     let flags = member.flags();
-    let mut words = vec!["snapshot", "restore", file.to_str().expect("a UTF-8 path")];
+    let mut words =
+        vec!["snapshot", "restore", file.to_str().expect("a UTF-8 path"), "--bump-revision=0"];
     words.extend(flags.iter().map(String::as_str));
     let (is_success, output) = synod(&words);
     assert!(is_success, "{output}");

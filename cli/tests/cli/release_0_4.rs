@@ -205,6 +205,7 @@ pub(crate) fn restore_backup(fixture: &Path, revision: i64, hash: u32) -> Cluste
     let verdict = format!("{revision}: verified, HashKV {hash}");
     assert!(is_success && output.contains(&verdict), "{output}");
 
+    cluster.members[0].add_flags(["--restore-bump-revision=0"]);
     cluster.members[0].start_with(&format!("--restore-url={url}"));
     cluster
 }

@@ -67,7 +67,7 @@ fn one_survivor_is_enough() {
     let (saved, endpoint) =
         (cluster.directory().join("saved"), format!("127.0.0.1:{}", cluster.members[1].client));
     let saved = saved.to_str().expect("text");
-    assert!(synod(&["snapshot", "save", saved, "--endpoints", &endpoint]).0);
+    assert!(synod(&["snapshot", "save", saved, "--consistency=s", "--endpoints", &endpoint]).0);
     assert!(synod(&["snapshot", "status", saved, "-w", "json"]).1.contains("\"totalKey\":50"));
     let (busy, output) = synod(&["recover", &data]);
     assert!(!busy && output.contains("in use"), "{output}");

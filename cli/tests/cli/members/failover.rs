@@ -149,8 +149,9 @@ fn an_isolated_member_refuses_what_needs_a_quorum() {
         assert_eq!(local.expect("a serializable read")["kvs"][0]["value"], base64("x"));
         let file = cluster.directory().join("snapshot");
         let endpoint = format!("--endpoints=127.0.0.1:{}", cluster.members[survivor].client);
-        let (status, output) =
-            ended(Command::new(SYNOD).args(["snapshot", "save", &endpoint]).arg(&file));
+        let (status, output) = ended(
+            Command::new(SYNOD).args(["snapshot", "save", "--consistency=s", &endpoint]).arg(&file),
+        );
         assert!(status.success(), "{output}");
         let (_, output) =
             ended(Command::new(SYNOD).args(["snapshot", "status", "-w", "json"]).arg(&file));

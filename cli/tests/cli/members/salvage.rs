@@ -75,7 +75,10 @@ fn recover_saves_the_rest() {
             !status.success() && said.contains(&format!("synod recover {data} --save FILE")),
             "{said}"
         );
-        let (well, said) = synod(&["recover", &data, "--save", saved.to_str().expect("text")]);
+        let save = ["recover", &data, "--save", saved.to_str().expect("text"), "--accept-loss"];
+        let (well, said) = synod(&save[..4]);
+        assert!(!well && !saved.exists() && said.contains("add --accept-loss"), "{said}");
+        let (well, said) = synod(&save);
         for loss in ["'k0' at revision 2", "between revision 56 and 58", "records of the log"] {
             assert!(well && said.contains(loss), "{said}");
         }

@@ -9,6 +9,7 @@ use super::{call, holds, id_of, put, url};
 use crate::common::{Cluster, Member, eventually, until};
 
 const CONFLICTS: &str = "synod_history_conflicts_total";
+const SERVES_ANOTHER: &str = "of --initial-cluster serves another cluster";
 const HOLDS_A_BACKUP: &str = "--backup-url holds a backup of this cluster";
 
 fn wipe(member: &Member) {
@@ -147,16 +148,21 @@ fn empty_founders_do_not_found_beside_a_restored_member() {
     assert!(said.contains("start it with --initial-cluster-state=existing"), "{said}");
 }
 
-/// Members that were each restored alone raise the alert. The restore command in their logs makes
-/// one cluster of them.
+/// Of the members that were each restored alone, only the first serves. The restore command in
+/// their logs makes one cluster of them.
 #[test]
-fn members_that_were_each_restored_alone_raise_the_alert() {
+fn members_that_were_each_restored_alone_do_not_serve_together() {
     let cluster = Cluster::start(3, &[]);
     put(&cluster, 0, "before");
     let file = cluster.save_snapshot();
     cluster.members.iter().for_each(|member| restore(member, &file, &[]));
-    cluster.start_all();
-    cluster.members.iter().for_each(await_alert);
+    cluster.revive(0);
+    for member in &cluster.members[1..] {
+        member.start();
+        assert!(!member.await_exit().success());
+        assert!(member.log().contains(SERVES_ANOTHER), "{}", member.log());
+    }
+    put(&cluster, 0, "alone");
 
     cluster.members.iter().for_each(wipe);
     for member in &cluster.members {
@@ -195,9 +201,10 @@ fn a_member_that_is_restored_alone_on_purpose_serves_and_grows() {
     assert_eq!(restored.metric(CONFLICTS), Some(0));
 }
 
-/// Members that were each forced to continue alone keep one history, and still raise the alert.
+/// Members that were each forced to continue alone keep one history, and still find each other, even
+/// if one was paused while the other started.
 #[test]
-fn members_that_were_each_forced_raise_the_alert() {
+fn members_that_were_each_forced_do_not_serve_together() {
     let cluster = Cluster::start(2, &[]);
     put(&cluster, 0, "before");
     cluster.kill_all();
@@ -207,8 +214,13 @@ fn members_that_were_each_forced_raise_the_alert() {
         member.kill();
         member.add_flags(["--force-new-cluster=false"]);
     }
-    cluster.start_all();
-    cluster.members.iter().for_each(await_alert);
+    cluster.revive(0);
+    cluster.members[0].pause();
+    cluster.revive(1);
+    cluster.members[0].resume();
+    until("one stops", || {
+        cluster.members.iter().any(|member| member.log_so_far().contains(SERVES_ANOTHER))
+    });
 }
 
 /// A directory for a backup.
@@ -298,10 +310,9 @@ fn a_late_founder_joins_but_empty_founders_refuse() {
     assert!(cluster.members.iter().all(|member| !member.data.join("member/identity").exists()));
 }
 
-/// A founder starts while its bucket cannot be listed, and raises the alert when the earlier backup
-/// shows.
+/// A founder waits while its bucket cannot be listed, and refuses when the earlier backup shows.
 #[test]
-fn a_backup_that_shows_late_raises_the_alert() {
+fn a_founder_waits_for_its_bucket() {
     let bucket = Bucket::new();
     let cluster = Cluster::start(1, &["--backup-url", &bucket.url()]);
     let member = &cluster.members[0];
@@ -313,15 +324,14 @@ fn a_backup_that_shows_late_raises_the_alert() {
     fs::rename(bucket.path(), &away).expect("moved");
     std::os::unix::fs::symlink(bucket.path(), bucket.path()).expect("a link");
     member.start();
-    put(&cluster, 0, "stray");
-    member.await_log("cannot check whether --backup-url holds an earlier backup");
+    member.await_log("waiting for the bucket");
 
     // The link is replaced in one step, so that no listing finds the URL empty.
     let link = bucket.directory.path().join("link");
     std::os::unix::fs::symlink(&away, &link).expect("a link");
     fs::rename(&link, bucket.path()).expect("replaced");
-    await_alert(member);
-    member.await_log("this cluster was created empty");
+    assert!(!member.await_exit().success());
+    assert!(member.log().contains(HOLDS_A_BACKUP), "{}", member.log());
 }
 
 /// A founder with a new token starts at an address of a running cluster, as with etcd. With that

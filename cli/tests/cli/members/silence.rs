@@ -153,23 +153,6 @@ fn a_failed_lookup_is_silence() {
     founder.await_log("waiting for peers before creating the cluster");
 }
 
-/// A member whose flags list only itself is warned once its cluster has grown, unless they say that
-/// the cluster exists.
-#[test]
-fn the_founder_of_a_grown_cluster_is_warned() {
-    const WARNING: &str = "set --initial-cluster-state=existing";
-    let mut cluster = Cluster::start(1, &["--auto-promote"]);
-    assert!(!cluster.members[0].log().contains(WARNING));
-    super::grow_by_two(&mut cluster);
-    let founder = &cluster.members[0];
-    founder.await_log(WARNING);
-    assert!(founder.terminate().success());
-    founder.start_with("--initial-cluster-state=existing");
-    put(&cluster, 0, "again");
-    assert_eq!(founder.log().matches(WARNING).count(), 1);
-    assert!(!cluster.members[1].log().contains(WARNING));
-}
-
 /// A member whose peer URL leads nowhere takes part, because it calls its peers back, and says so.
 #[test]
 fn a_member_that_cannot_be_dialled_takes_part() {

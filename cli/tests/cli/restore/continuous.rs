@@ -96,7 +96,7 @@ fn a_revision_is_restored_after_leader_changes() {
         &file,
     ]);
     let new = Cluster::prepare(1, &[]);
-    assert!(snapshot(&["restore", &file], &new.members[0].flags()).0);
+    assert!(snapshot(&["restore", &file, "--bump-revision=0"], &new.members[0].flags()).0);
     new.revive(0);
     assert_eq!(new.hash(0), hash);
     let mut client = new.members[0].client();
@@ -109,7 +109,7 @@ fn a_revision_is_restored_after_leader_changes() {
     );
 }
 
-/// A cluster that is forced to start empty under the same ID neither overwrites nor expires its
+/// A cluster that was created empty under the same ID, and gets its backup later, neither overwrites nor expires its
 /// predecessor's backup.
 #[test]
 fn clusters_with_the_same_id_stay_apart() {
@@ -120,7 +120,10 @@ fn clusters_with_the_same_id_stay_apart() {
     assert!(cluster.members[0].terminate().success());
     let first = list(&url)[0].clone();
     fs::remove_dir_all(&cluster.members[0].data).expect("wiped");
-    cluster.members[0].add_flags(["--force-new-cluster"]);
+    cluster.members[0].add_flags(["--backup-url="]);
+    cluster.revive(0);
+    cluster.members[0].kill();
+    cluster.members[0].add_flags(["--backup-url", &url]);
     cluster.members[0].start_with("--backup-retention=1s");
     put_and_await(&cluster, 0);
     until("the first base expires", || list(&url)[1]["ranges"][0]["fromRevision"] == 2);

@@ -9,6 +9,9 @@ use super::continuous::{places, put_and_await};
 use crate::common::load::Load;
 use crate::common::{Cluster, SYNOD, ended, eventually, free_ports, installed_or_skip, until};
 
+/// Makes the restored state comparable with the original.
+const KEEP_REVISIONS: &str = "--restore-bump-revision=0";
+
 fn next_revision(cluster: &Cluster) -> i64 {
     cluster.await_leader();
     eventually("a put", || cluster.members[0].client().put("after", "the restore").ok())
@@ -21,7 +24,7 @@ fn all_members_get_one_state() {
     let (_directory, url, _) = places();
     let old = Cluster::start(1, &["--backup-url", &url, "--backup-interval=100ms"]);
     let revision = put_and_await(&old, 0);
-    let new = Cluster::prepare(3, &["--restore-url", &url, "--backup-url", &url]);
+    let new = Cluster::prepare(3, &["--restore-url", &url, "--backup-url", &url, KEEP_REVISIONS]);
     new.members[2].start();
     new.members[2].await_log("all members of --initial-cluster must run");
     let load = Load::start(&old);
@@ -51,7 +54,7 @@ fn a_late_member_gets_the_earlier_choice() {
     let (directory, url, _) = places();
     let old = Cluster::start(1, &["--backup-url", &url]);
     let revision = put_and_await(&old, 0);
-    let new = Cluster::prepare(2, &["--restore-url", &url]);
+    let new = Cluster::prepare(2, &["--restore-url", &url, KEEP_REVISIONS]);
     new.members[0].start();
     new.members[1].start_with(&format!("--restore-url={}/none", directory.path().display()));
     assert!(!new.members[1].await_exit().success());
@@ -65,7 +68,7 @@ fn a_late_member_gets_the_earlier_choice() {
 fn a_missing_state_is_refused() {
     let (_directory, url, _) = places();
     put_and_await(&Cluster::start(1, &["--backup-url", &url]), 0);
-    let new = Cluster::prepare(1, &["--restore-url", &url]);
+    let new = Cluster::prepare(1, &["--restore-url", &url, KEEP_REVISIONS]);
     let (status, said) = new.members[0].run_to_the_end("--restore-time=1d 2h ago");
     assert!(!status.success() && said.contains("use --restore-revision "), "{said}");
     assert!(said.contains("the oldest restorable revision is"), "{said}");
@@ -131,8 +134,8 @@ fn the_drill_works_as_written() {
     let (status, said) = ended(shell.env("URL", &url).env("PRODUCTION", production.endpoints()));
     assert!(status.success() && said.matches(&hash.to_string()).count() == 2, "{said}");
     production.kill_all();
-    let cluster = fs::read_dir(directory.path().join("my bucket"))
-        .and_then(|mut it| it.next().expect("a cluster"));
+    let entries = fs::read_dir(directory.path().join("my bucket")).expect("the bucket");
+    let cluster = entries.flatten().find(|entry| entry.path().is_dir());
     fs::remove_dir_all(cluster.expect("a directory").path().join("parts")).expect("removed");
     let (status, said) = ended(&mut shell);
     assert!(!status.success() && said.contains("is missing"), "{said}");

@@ -43,7 +43,7 @@ fn saved(cluster: &Cluster) -> std::path::PathBuf {
     file
 }
 
-/// A new cluster has the keys, revisions, history and leases of the old one, continues from there,
+/// In a drill, a new cluster has the keys, revisions, history and leases of the old one, continues from there,
 /// and keeps them across a restart. A member created from another snapshot does not belong to it.
 #[test]
 fn a_cluster_begins_with_a_snapshot() {
@@ -64,7 +64,7 @@ fn a_cluster_begins_with_a_snapshot() {
     let endpoint = stranger.endpoints();
     assert!(snapshot(&["save", text(&other), "--endpoints", &endpoint], &[]).0);
     for (member, file) in new.members.iter().zip([&file, &file, &other]) {
-        let (well, said) = snapshot(&["restore", text(file)], &member.flags());
+        let (well, said) = snapshot(&["restore", text(file), "--bump-revision=0"], &member.flags());
         assert!(well, "{said}");
     }
     new.start_all();
@@ -73,7 +73,7 @@ fn a_cluster_begins_with_a_snapshot() {
     fs::remove_dir_all(&new.members[2].data).expect("removed");
     // The file may follow the flags, as for etcdutl.
     let flags_first = [new.members[2].flags(), vec![text(&file).to_owned()]].concat();
-    let (well, said) = snapshot(&["restore"], &flags_first);
+    let (well, said) = snapshot(&["restore", "--bump-revision=0"], &flags_first);
     assert!(well && said.contains("added member"), "{said}");
     let etcdutl = new.directory().join("etcdutl");
     std::os::unix::fs::symlink(SYNOD, &etcdutl).expect("a link");
@@ -198,7 +198,8 @@ fn a_cluster_begins_above_what_clients_have_seen() {
 fn an_older_snapshot_is_restored() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/saved-format-1.db");
     let cluster = Cluster::prepare(1, &[]);
-    let (well, said) = snapshot(&["restore", text(&file)], &cluster.members[0].flags());
+    let (well, said) =
+        snapshot(&["restore", text(&file), "--bump-revision=0"], &cluster.members[0].flags());
     assert!(well, "{said}");
     cluster.revive(0);
     assert_eq!(cluster.hash(13), json!(2_794_249_161_u32), "what the old cluster told");
