@@ -83,8 +83,6 @@ impl<'a, S: Source> Session<'a, S> {
         let Tracker { backup, source, .. } = *tracker;
         let client = backup.client.clone()?;
         let id = register(backup, source).await?;
-        place::mark(backup, &client, source).await?;
-        place::check(backup, &client, source).await?;
         let cluster = format!("{:016x}-{id:016x}", source.cluster());
         backup.health.lock().cluster.clone_from(&cluster);
         let session = Session {
@@ -101,6 +99,8 @@ impl<'a, S: Source> Session<'a, S> {
             needs_marker: Cell::new(false),
         };
         session.check_ledger()?;
+        place::mark(backup, &session.bucket.client, source).await?;
+        session.check_place().await?;
         let mut catalog = Catalog::read_scope(&session.bucket, Scope::newest(0), QUIET).await?;
         if catalog.stranded().is_some() {
             // The newest base does not lead to the newest changes, but the base before it may.

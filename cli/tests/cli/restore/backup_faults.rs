@@ -51,7 +51,8 @@ fn every_lost_object_is_named() {
     assert!(cluster.members[0].terminate().success());
     succeeds(&["backup", "verify", &url, "--max-age=1d"]);
     fails(&["backup", "verify", &url, "--max-age=1ms"], "--max-age is 1ms");
-    let all = files(directory.path());
+    let mut all = files(directory.path());
+    all.retain(|file| !text(file).contains("/.synod-"));
     let last = all.iter().rfind(|it| text(it).contains("/changes/")).expect("changes");
     for file in &all {
         let (name, intact) =

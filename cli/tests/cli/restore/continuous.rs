@@ -158,7 +158,8 @@ fn a_failing_bucket_is_reported() {
     fs::remove_file(&bucket).expect("removed");
     let revision = put_and_await(&cluster, 0);
     assert_eq!(fs::metadata(&bucket).expect("a directory").permissions().mode() & 0o077, 0);
-    fs::rename(&bucket, directory.path().join("away")).expect("moved");
+    let cluster_directory = bucket.join(list(&url)[0]["cluster"].as_str().expect("a name"));
+    fs::rename(cluster_directory, directory.path().join("away")).expect("moved");
     until("a new base", || list(&url)[0]["newestRevision"] == revision);
 }
 
