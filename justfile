@@ -45,13 +45,9 @@ record-certificates programs:
     tests/data/etcd/certificates/generate > tests/data/etcd/certificates/chains.json
     SYNOD_UPDATE=1 SYNOD_ETCD="$(realpath {{programs}})" cargo test --workspace --test cli tls::matrix::the_record_is_etcds -- --ignored
 
-# Write the tables of docs/reference/limits.md from the limits in the sources.
-limits:
-    cargo xtask limits
-
 # Regenerate store/api/src/gen, after a change in proto/ or an upgrade of prost.
 protobuf:
-    cargo run --package xtask --features protobuf -- protobuf
+    cargo run --package xtask --features protobuf
 
 # Commands a second through three processes with synced logs: the synod crate beside openraft.
 bench-library *args:
