@@ -56,9 +56,11 @@ mod pow;
 mod primary_backup;
 mod proxy;
 mod quota_alarms;
+mod release_0_2;
 mod release_0_3;
 mod release_0_4;
 mod release_0_5;
+mod release_0_6;
 mod restore;
 #[cfg(feature = "lab")]
 mod run_page;

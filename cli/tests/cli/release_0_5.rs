@@ -120,7 +120,11 @@ fn assert_last_state(member: &Member) {
 /// Values are found in a file with a dictionary, in the snapshot, and in the log.
 #[test]
 fn a_data_directory_with_a_dictionary_opens() {
-    let cluster = prepare(&fixture("store/values"), 1, &[]);
+    assert_values_open(&fixture("store/values"));
+}
+
+pub(crate) fn assert_values_open(fixture: &Path) {
+    let cluster = prepare(fixture, 1, &[]);
     // The second start reads what today's code has added to the old files.
     for _ in 0..2 {
         let _process = start_on_unix_socket(&cluster, &cluster.members[0]);
@@ -130,16 +134,24 @@ fn a_data_directory_with_a_dictionary_opens() {
 
 #[test]
 fn a_saved_snapshot_is_restored() {
+    assert_snapshot_is_restored(&fixture("store/values.db"));
+}
+
+pub(crate) fn assert_snapshot_is_restored(file: &Path) {
     let cluster = Cluster::prepare(1, &[]);
     let member = &cluster.members[0];
-    restore_snapshot(member, &fixture("store/values.db"));
+    restore_snapshot(member, file);
     member.start();
     assert_state(member, &first_versions()[..6], 7, 504_102_948);
 }
 
 #[test]
 fn a_continuous_backup_is_restored() {
-    let cluster = restore_backup(&fixture("store/backup"), REVISION, HASH);
+    assert_backup_is_restored(&fixture("store/backup"));
+}
+
+pub(crate) fn assert_backup_is_restored(fixture: &Path) {
+    let cluster = restore_backup(fixture, REVISION, HASH);
     assert_last_state(&cluster.members[0]);
 }
 

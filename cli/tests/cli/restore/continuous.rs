@@ -185,8 +185,8 @@ fn every_protocol_works_or_refuses() {
 /// digest.
 #[test]
 fn every_format_is_read() {
-    for name in ["backup-1", "backup-2"] {
-        let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name);
+    for name in ["release-0.2/store/backup-1", "release-0.3/store/backup-2"] {
+        let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data").join(name);
         let said = succeeds(&[
             "backup",
             "verify",

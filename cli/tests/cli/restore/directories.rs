@@ -148,7 +148,7 @@ fn the_default_place_of_the_log_can_be_named() {
 fn the_flat_layout_is_upgraded() {
     let cluster = Cluster::prepare(1, &[]);
     let data = cluster.members[0].data.clone();
-    copy(&fixture("tests/fixtures/flat"), &data);
+    copy(&fixture("../tests/data/release-0.1/store/flat"), &data);
     let (status, said) = ended(Command::new(SYNOD).arg("recover").arg(&data));
     assert!(
         status.success() && said.contains("40 keys") && data.join("member").is_file(),

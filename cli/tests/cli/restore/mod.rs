@@ -196,7 +196,8 @@ fn a_cluster_begins_above_what_clients_have_seen() {
 /// A file that version 0.1 saved is still restored.
 #[test]
 fn an_older_snapshot_is_restored() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/saved-format-1.db");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../tests/data/release-0.1/store/saved-format-1.db");
     let cluster = Cluster::prepare(1, &[]);
     let (well, said) = snapshot(&["restore", text(&file)], &cluster.members[0].flags());
     assert!(well, "{said}");

@@ -184,10 +184,9 @@ async fn a_new_node_with_other_types_gets_no_log_of_release_0_2() {
     let site = Site::with_founders(1);
     let directory = |id: u64| site.1.path().join(id.to_string());
     std::fs::create_dir(directory(1)).unwrap();
-    for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/counter-0.2"))
-        .unwrap()
-        .flatten()
-    {
+    let fixture =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/release-0.2/library/counter");
+    for file in std::fs::read_dir(fixture).unwrap().flatten() {
         std::fs::copy(file.path(), directory(1).join(file.file_name())).unwrap();
     }
     // The repository has the segment without its preallocated zeros.
