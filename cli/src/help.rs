@@ -9,10 +9,6 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 /// The commands under the heading "Laboratory".
 const LAB_COMMANDS: &[&str] = &["simulate", "test", "test-client", "check", "bench", "experiment"];
 
-/// The commands of `synod experiment`. They also work without that word, but are not listed so.
-pub(crate) const EXPERIMENTS: &[&str] =
-    &["cap", "flp", "tickets", "nines", "agreement", "window", "slots", "spam", "generals"];
-
 /// The usage line of the program itself.
 const USAGE: &str = "synod [OPTIONS] [COMMAND]";
 
@@ -56,7 +52,7 @@ pub(crate) fn missing_lab_command(error: &clap::Error) -> Option<&str> {
 /// Whether a command exists only with the feature `lab`. Two such commands are listed under "Start
 /// here".
 fn needs_lab(command: &str) -> bool {
-    [LAB_COMMANDS, EXPERIMENTS, &["tour", "play"]].iter().any(|names| names.contains(&command))
+    LAB_COMMANDS.contains(&command) || matches!(command, "tour" | "play")
 }
 
 /// Whether a usage error is about the arguments of `synod` itself, and not about those of a
@@ -122,7 +118,7 @@ mod tests {
         for (line, expected) in [
             ("synod simulate --seed=1", Some("simulate")),
             ("synod help play", Some("play")),
-            ("synod cap", Some("cap")),
+            ("synod experiment cap", Some("experiment")),
             ("synod lease check", None),
             ("synod nonsense", None),
         ] {

@@ -81,10 +81,6 @@ enum Command {
     Witness(witness::Options),
     #[command(flatten)]
     Client(synod_ctl::Command),
-    // Earlier releases had a command for each experiment. `command` hides these names.
-    #[command(flatten)]
-    #[cfg(feature = "lab")]
-    BareExperiment(experiment::Experiment),
     /// Print shell completions
     Completions {
         /// The shell
@@ -108,12 +104,6 @@ enum Command {
 /// The commands that use the flags for cluster and output, besides those of [`synod_ctl::Command`].
 const CLUSTER_COMMANDS: [&str; 3] = ["bench", "proxy", "check"];
 
-/// Earlier versions accepted [`LEGACY_FLAGS`] after these commands, and scripts pass them. Only
-/// `demo` uses one: its actions find their demo by `--endpoints`.
-const LEGACY_COMMANDS: [&str; 7] =
-    ["demo", "simulate", "contract", "keygen", "man", "completions", "serve"];
-const LEGACY_FLAGS: [&str; 3] = ["endpoints", "command_timeout", "write_out"];
-
 /// The command line. Only commands that talk to a cluster show the flags for that.
 fn command() -> clap::Command {
     let of_cluster = synod_ctl::Command::augment_subcommands(clap::Command::new(""));
@@ -121,15 +111,14 @@ fn command() -> clap::Command {
     let flags = Target::augment_args(clap::Command::new(""));
     let flags: Vec<clap::Arg> = flags.get_arguments().cloned().collect();
 
-    let legacy = flags.iter().filter(|flag| LEGACY_FLAGS.contains(&flag.get_id().as_str()));
+    // The actions of `demo` find their demo by this flag.
+    let endpoints = flags.iter().find(|flag| flag.get_id() == "endpoints").expect("a flag");
     Cli::command().mut_args(|arg| arg.global(false)).mut_subcommands(|command| {
         let name = command.get_name();
         if CLUSTER_COMMANDS.contains(&name) || of_cluster.find_subcommand(name).is_some() {
             command.args(&flags)
-        } else if LEGACY_COMMANDS.contains(&name) {
-            command.args(legacy.clone().map(|flag| flag.clone().hide(true)))
-        } else if help::EXPERIMENTS.contains(&name) {
-            command.hide(true)
+        } else if name == "demo" {
+            command.arg(endpoints.clone().hide(true))
         } else {
             command
         }
@@ -231,7 +220,7 @@ fn main() -> ExitCode {
         Command::Client(synod_ctl::Command::Version) => synod_ctl::version(VERSION),
         Command::Client(command) => synod_ctl::run(&cli.target, &command),
         #[cfg(feature = "lab")]
-        Command::Experiment(chosen) | Command::BareExperiment(chosen) => experiment::run(&chosen),
+        Command::Experiment(chosen) => experiment::run(&chosen),
         Command::Completions { shell } => {
             let mut script = Vec::new();
             let mut command = serve_flags::with_flags(command());

@@ -7,8 +7,8 @@ use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use synod_server::protocol_name;
 
-/// Words that other stores use for a command, with the advice for each.
-const COMMAND_HINTS: [(&[&str], &str); 6] = [
+/// Words that people take for a command, with the advice for each.
+const COMMAND_HINTS: [(&[&str], &str); 7] = [
     (&["set", "write", "add"], "to write a key, use `synod put KEY VALUE`"),
     (&["read"], "to read a key, use `synod get KEY`"),
     (&["ls", "list", "keys"], "to list all keys, use `synod get '' --prefix --keys-only`"),
@@ -20,6 +20,10 @@ const COMMAND_HINTS: [(&[&str], &str); 6] = [
     (
         &["start", "run"],
         "to start a cluster, use `synod demo`; for one member of a real cluster, `synod serve`",
+    ),
+    (
+        &["cap", "flp", "tickets", "nines", "agreement", "window", "slots", "spam", "generals"],
+        "this is an experiment, as in `synod experiment cap`; see `synod experiment --help`",
     ),
 ];
 

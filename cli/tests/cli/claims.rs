@@ -6,8 +6,8 @@ use std::process::{Command, Output};
 
 use crate::common::SYNOD;
 
-fn synod(arguments: &[&str]) -> Output {
-    Command::new(SYNOD).args(arguments).output().expect("it runs")
+fn experiment(arguments: &[&str]) -> Output {
+    Command::new(SYNOD).arg("experiment").args(arguments).output().expect("it runs")
 }
 
 /// Runs a claim, and checks its JSON, its page and its Markdown.
@@ -17,7 +17,7 @@ fn holds(arguments: &[&str]) -> serde_json::Value {
     let path = |path: &Path| path.display().to_string();
     let (into_page, into_text) = (path(&page), path(&text));
     let all = [arguments, &["--json", "--html", &into_page, "--into", &into_text]].concat();
-    let output = synod(&all);
+    let output = experiment(&all);
     let said = String::from_utf8_lossy(&output.stdout);
     let complaint = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{arguments:?}: {complaint}");
@@ -235,7 +235,7 @@ fn stamps_limit_a_spammer() {
         assert_eq!(number(&run["server_hashes"]), number(&run["spammer"]["sent"]) + 10.0);
     }
     assert_eq!(
-        synod(&["spam", "--bits", "2"]).status.code(),
+        experiment(&["spam", "--bits", "2"]).status.code(),
         Some(1),
         "such cheap stamps stop no spam"
     );
@@ -277,7 +277,7 @@ fn bad_input_is_named() {
         (&["slots", "--seed", "18446744073709551615"], "2^64"),
         (&["tickets", "--seed", "18446744073709551615"], "2^64"),
     ] {
-        let output = synod(arguments);
+        let output = experiment(arguments);
         let said = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(2) && said.contains(why), "{arguments:?}: {said}");
     }
@@ -302,14 +302,14 @@ fn recorded_runs_are_counted() {
         (Some(50), Some(0))
     );
     let page = folder.path().join("page.html").display().to_string();
-    assert!(synod(&["nines", "--history", &path, "--html", &page]).status.success());
+    assert!(experiment(&["nines", "--history", &path, "--html", &page]).status.success());
     assert!(!std::fs::read_to_string(page).expect("a page").contains("<b>run"));
 }
 
 /// The experiments with real members run, and judge each level.
 #[test]
 fn real_members_fall_apart() {
-    let output = synod(&["agreement", "--real", "--operations", "1500"]);
+    let output = experiment(&["agreement", "--real", "--operations", "1500"]);
     let said = String::from_utf8_lossy(&output.stderr);
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(text.contains("linearizable") && text.contains("causal"), "{said}{text}");

@@ -208,7 +208,8 @@ fn the_tour_page_works() {
 #[test]
 fn a_long_experiment_is_not_silent() {
     let shell = Shell::new();
-    let mut nines = Process::piped(&mut shell.command("exec synod nines --years 100000 2>&1"));
+    let mut nines =
+        Process::piped(&mut shell.command("exec synod experiment nines --years 100000 2>&1"));
     assert_eq!(nines.line(), "Nines");
     for expected in ["99.999 %", "/100000 years"] {
         eventually(expected, || nines.line().contains(expected).then_some(()));

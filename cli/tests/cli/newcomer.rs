@@ -74,9 +74,9 @@ fn the_servers_flags_are_listed_everywhere() {
     }
 }
 
-/// The experiments are listed under one command, and their old names do the same.
+/// The experiments are listed under one command, to which their bare names lead.
 #[test]
-fn experiments_keep_their_old_names() {
+fn experiments_are_found_by_their_names() {
     let (_, commands) = synod(&["--help"]);
     let (_, experiments) = synod(&["experiment", "--help"]);
     assert!(commands.contains("\n  experiment "), "{commands}");
@@ -85,13 +85,9 @@ fn experiments_keep_their_old_names() {
     {
         let line = format!("\n  {name} ");
         assert!(experiments.contains(&line) && !commands.contains(&line), "{name}");
-        let (_, new) = synod(&["experiment", name, "--help"]);
-        let (_, old) = synod(&[name, "--help"]);
-        assert_eq!(new.replacen("synod experiment ", "synod ", 1), old);
+        let (is_success, output) = synod(&[name]);
+        assert!(!is_success && output.contains("synod experiment --help"), "{output}");
     }
-    let new = synod(&["experiment", "spam", "--bits", "10", "--budget", "10000"]);
-    assert!(new.0, "{}", new.1);
-    assert_eq!(new, synod(&["spam", "--bits", "10", "--budget", "10000"]));
 }
 
 /// One error for each command: it fails with a message that names the fault or the remedy.

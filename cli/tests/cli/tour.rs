@@ -91,7 +91,8 @@ fn the_tour_and_its_commands_fit_a_terminal() {
 fn long_accounts_of_the_generals_and_the_attack_fit_a_terminal() {
     assert_fits(&printed(&["simulate", "generals"]));
     assert_fits(&printed(&["simulate", "attack"]));
-    let output = run(&["generals", "--generals", "9", "--traitors", "3", "--seeds", "50"]);
+    let output =
+        run(&["experiment", "generals", "--generals", "9", "--traitors", "3", "--seeds", "50"]);
     assert_eq!(output.status.code(), Some(1));
     assert_fits(&String::from_utf8_lossy(&output.stdout));
 }

@@ -240,12 +240,6 @@ impl<P: Protocol> Output<P> {
         self.messages.push(Outbound { to, message, condition: SendCondition::LowPriority });
     }
 
-    /// The name of [`Output::send_low_priority`] in 0.2.
-    #[doc(hidden)]
-    pub fn send_at_leisure(&mut self, to: NodeId, message: P::Message) {
-        self.send_low_priority(to, message);
-    }
-
     /// Sends this replica's newest saved snapshot, then the message.
     ///
     /// While a transfer to `to` is in progress, further ones are dropped. A failed transfer comes
@@ -326,12 +320,6 @@ impl<P: Protocol> Output<P> {
     /// the entries that would have shown it.
     pub fn report_unknown(&mut self, batch: Batch) {
         self.answers.push(Answer::Unknown { batch });
-    }
-
-    /// The name of [`Output::report_unknown`] in 0.2.
-    #[doc(hidden)]
-    pub fn lose_sight_of(&mut self, batch: Batch) {
-        self.report_unknown(batch);
     }
 
     /// Fails the confirmed reads that still wait for their entries.

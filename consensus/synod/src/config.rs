@@ -59,11 +59,6 @@ pub(crate) struct Launch {
     pub(crate) members: Option<BTreeMap<u64, Address>>,
 }
 
-// Programs for release 0.3 may rely on these traits. A panic cannot leave a configuration half
-// changed, because its transport and its witness are only shared handles.
-impl std::panic::UnwindSafe for Config {}
-impl std::panic::RefUnwindSafe for Config {}
-
 impl Config {
     /// The node `id`, with its files in `data_dir`.
     ///

@@ -50,8 +50,9 @@
 //!
 //! With the cargo feature `sim`, the module `sim` tests a state machine under simulated faults.
 //!
-//! Later releases stay compatible with the items of this module and of `sim`. [`protocol`] and
-//! [`engine`] are lower layers, which may change with a minor version.
+//! A program that follows this documentation keeps working with later releases, or the changelog
+//! names the step to take. Stored data opens in every later release. [`protocol`] and [`engine`] are
+//! lower layers, which may change with any minor version.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may block"))]

@@ -159,8 +159,6 @@ impl Results {
                         "row": row, "figure": figure.figure, "unit": figure.unit, "values": by, "ratio": self.ratio(figure),
                         "ratio_to_other_builds": figure.ratio(|at| self.is_build(at)),
                         "paired": paired, "label": label(figure.figure),
-                        // Always null; kept for programs that read the field.
-                        "goal": null,
                     })
                 })
             })
@@ -254,7 +252,6 @@ mod tests {
             results.markdown()
         );
 
-        assert_eq!(results.json()["rows"][0].get("goal"), Some(&Value::Null));
         let paired = json!({ "other: before": { "median": 2.0, "interval": null, "pairs": 2 } });
         assert_eq!(results.json()["rows"][0]["paired"], paired);
     }

@@ -14,7 +14,6 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::panic::UnwindSafe;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -37,10 +36,6 @@ pub struct AppliedFile {
     /// Whether a write has failed, so that only the first failure is logged.
     failed: bool,
 }
-
-// Release 0.4 has this trait, which the shared mutex would take away. No public method reads the
-// shared progress, so a caller cannot see it half updated after a panic.
-impl UnwindSafe for AppliedFile {}
 
 /// The index that is to be saved, shared by the node's and the log's thread. Its lock is never held
 /// during a file call, so a disk that hangs cannot block the node.

@@ -12,10 +12,9 @@ use parking_lot::Mutex;
 use synod_core::NodeId;
 use synod_core::link::Call;
 use synod_net::{Address, Identity, Inbound, PageFuture, PeerListener, Transport};
-use synod_node::start::{Contents, Entry, Evidence, Reach, Request, Start, StateFiles, Step};
-use synod_node::{Caller, Greeting, LinkEvent, LoneFounder, MEMBERS_MAX, PeerReport, Rejection};
+use synod_node::start::{Evidence, Reach};
+use synod_node::{Caller, Greeting, LinkEvent, MEMBERS_MAX, Rejection};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep};
 
 use super::Pages;
 
@@ -84,31 +83,6 @@ impl ArrivalPort {
         // In the other order, a caller that introduces itself just now would be in neither field.
         evidence.has_unknown_caller = self.transport.has_unknown_caller();
         evidence.callers = self.callers();
-    }
-
-    /// Listens as the only founder of a cluster does, and returns a report for each member that has
-    /// dialled this address. It is for programs that start an engine themselves: the library and
-    /// the store run an [`Inquiry`](crate::joining::inquiry::Inquiry), which includes this.
-    pub async fn listen(
-        identity: Identity,
-        listeners: Vec<PeerListener>,
-        founder: LoneFounder,
-    ) -> Vec<PeerReport> {
-        let urls = identity.addresses.clone();
-        let hosts = urls.iter().map(|address| address.host.clone()).collect();
-        let port = ArrivalPort::open(identity, listeners, Box::new(|_, _| None), hosts);
-        let request = Request::new(founder, founder.id, Entry::Found);
-        let mut start = Start::new(Contents::Empty, StateFiles::New, request);
-        let mut evidence = Evidence::default();
-        let began = Instant::now();
-        port.observe(&urls, &mut evidence);
-        while matches!(start.decide(&evidence), Ok(Step::Wait(_))) {
-            evidence.waited = began.elapsed();
-            sleep(POLL_EVERY).await;
-            port.observe(&urls, &mut evidence);
-        }
-        port.close().await;
-        evidence.callers.iter().map(|caller| caller.report(founder)).collect()
     }
 }
 

@@ -262,13 +262,6 @@ impl<W: Send + 'static> Engine<W> {
         *self.0.status.lock()
     }
 
-    /// The name of [`Engine::status`] in 0.2.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn standing(&self) -> NodeStatus {
-        self.status()
-    }
-
     /// The configuration in force.
     #[must_use]
     pub fn members(&self) -> Members {

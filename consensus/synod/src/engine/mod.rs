@@ -61,10 +61,6 @@ pub use self::startup::{
 /// Bytes of a replicated write; a larger one would exceed a peer message, and is refused.
 pub const PAYLOAD_BYTES_MAX: usize = FRAME_BYTES_MAX - (1 << 20);
 
-/// The name of [`NodeStatus`] in 0.2.
-#[doc(hidden)]
-pub type Standing = NodeStatus;
-
 /// A write that the event loop must not wait for.
 pub type Job = Box<dyn FnOnce() -> io::Result<()> + Send>;
 

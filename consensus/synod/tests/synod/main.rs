@@ -14,7 +14,6 @@ mod node_file;
 mod nodes;
 mod on_disk;
 mod operations;
-mod public_api;
 mod readiness;
 mod rivals;
 mod sim_bugs;

@@ -56,7 +56,7 @@ pub fn run(command: &Command) -> ExitCode {
     };
     synod_chart::progress::clear();
     sheet.and_then(|sheet| show(common, &sheet)).unwrap_or_else(|error| {
-        eprintln!("synod {name}: {error:#}");
+        eprintln!("synod experiment {name}: {error:#}");
         ExitCode::from(2)
     })
 }
