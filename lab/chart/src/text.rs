@@ -1,5 +1,7 @@
 //! Text for a terminal: paragraphs and tables that fit its width.
 
+use textwrap::{Options, WordSplitter};
+
 /// The width that the output of the laboratory's commands must fit.
 pub const COLUMNS: usize = 100;
 
@@ -9,33 +11,30 @@ const PROSE_COLUMN_MIN: usize = 21;
 /// The spaces before each column of a table.
 const GAP: usize = 2;
 
+const NO_BREAK_SPACE: char = '\u{a0}';
+
 /// The columns that a text takes in a terminal. A Chinese or full-width character takes two.
 #[must_use]
 pub fn width(text: &str) -> usize {
-    let is_wide = |letter| matches!(letter, '\u{2e80}'..='\u{9fff}' | '\u{ff01}'..='\u{ff60}');
-    text.chars().map(|letter| if is_wide(letter) { 2 } else { 1 }).sum()
+    textwrap::core::display_width(text)
 }
 
 /// Breaks a text at spaces into lines of at most `columns`. A longer word gets a line of its own.
 #[must_use]
 pub fn lines(text: &str, columns: usize) -> Vec<String> {
-    // A number stays on one line with its unit.
-    let mut words: Vec<String> = Vec::new();
+    // A no-break space keeps a number on one line with its unit.
+    let mut joined = String::new();
     for word in text.split_whitespace() {
         let is_unit = matches!(word.trim_end_matches(['.', ',', ';']), "%" | "ms" | "s");
-        match words.last_mut() {
-            Some(number) if is_unit => number.extend([" ", word]),
-            _ => words.push(word.to_owned()),
+        if !joined.is_empty() {
+            joined.push(if is_unit { NO_BREAK_SPACE } else { ' ' });
         }
+        joined.push_str(word);
     }
-    let mut lines: Vec<String> = Vec::new();
-    for word in words {
-        match lines.last_mut() {
-            Some(line) if width(line) + 1 + width(&word) <= columns => line.extend([" ", &word]),
-            _ => lines.push(word),
-        }
-    }
-    lines
+    let options =
+        Options::new(columns).break_words(false).word_splitter(WordSplitter::NoHyphenation);
+    let lines = textwrap::wrap(&joined, options).into_iter().filter(|line| !line.is_empty());
+    lines.map(|line| line.replace(NO_BREAK_SPACE, " ")).collect()
 }
 
 /// A paragraph that begins with `prefix`. Its other lines are indented by the width of the prefix.

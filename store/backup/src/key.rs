@@ -55,8 +55,10 @@ impl Key {
     /// anything else.
     #[must_use]
     pub fn parse(file: &[u8]) -> Option<Key> {
-        let text = text_of(file);
-        let hex = decode_hex(&text);
+        // A raw key need not be text.
+        let text: String =
+            synod_text::decode(file).unwrap_or_default().split_whitespace().collect();
+        let hex = hex::decode(&text).ok();
         // Both alphabets of base64 are accepted, with or without padding.
         let base64 =
             STANDARD_NO_PAD.decode(text.trim_end_matches('=').replace('-', "+").replace('_', "/"));
@@ -73,28 +75,6 @@ impl Key {
             secret.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace());
         Some(Key { cipher: Arc::new(cipher), id, is_text })
     }
-}
-
-/// Decodes a key in hexadecimal; `None` for any other text.
-fn decode_hex(text: &str) -> Option<Vec<u8>> {
-    let digits: Vec<u32> = text.chars().map(|digit| digit.to_digit(16)).collect::<Option<_>>()?;
-    if digits.len() != 2 * KEY_BYTES {
-        return None;
-    }
-    Some(digits.chunks(2).map(|pair| (pair[0] << 4 | pair[1]) as u8).collect())
-}
-
-/// The text without white space and byte order mark. PowerShell's `>` writes UTF-16.
-fn text_of(file: &[u8]) -> String {
-    let wide = |unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&file.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
-    };
-    let text = match file {
-        [0xff, 0xfe, ..] => wide(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => wide(u16::from_be_bytes),
-        _ => String::from_utf8_lossy(file).into_owned(),
-    };
-    text.trim_start_matches('\u{feff}').split_whitespace().collect()
 }
 
 #[cfg(test)]

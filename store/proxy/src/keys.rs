@@ -10,6 +10,7 @@ use std::io::{Read as _, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
+use hex::FromHex;
 use synod_front::flag_values::ConfigError;
 use synod_protocols::pbft::Keys;
 
@@ -32,7 +33,7 @@ pub fn generate() -> std::io::Result<([u8; 32], [u8; 32])> {
 /// If the file exists or cannot be written.
 pub fn write_secret(path: &Path, secret: &[u8; 32]) -> std::io::Result<()> {
     let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-    file.write_all((hex(secret) + "\n").as_bytes())?;
+    file.write_all((hex::encode(secret) + "\n").as_bytes())?;
     file.sync_all()
 }
 
@@ -43,7 +44,7 @@ pub fn public_text(keys: &BTreeMap<String, [u8; 32]>) -> String {
         "# The public keys of all members, the same file for each. See `synod keygen`.\n"
             .to_owned();
     for (name, key) in keys {
-        let _ = writeln!(text, "{name} {}", hex(key));
+        let _ = writeln!(text, "{name} {}", hex::encode(key));
     }
     text
 }
@@ -62,7 +63,7 @@ pub fn read_secret(path: &Path) -> Result<[u8; 32], ConfigError> {
             mode & 0o777
         )));
     }
-    unhex(text.trim()).ok_or_else(|| {
+    FromHex::from_hex(text.trim()).map_err(|_| {
         ConfigError::new(format!("{}: a secret key of 64 hex digits was expected", path.display()))
     })
 }
@@ -81,8 +82,8 @@ pub fn read_public(path: &Path) -> Result<BTreeMap<String, [u8; 32]>, ConfigErro
         }
         let wrong =
             |what: &str| ConfigError::new(format!("{}:{}: {what}", path.display(), number + 1));
-        let key = line.split_once(' ').and_then(|(name, key)| Some((name, unhex(key.trim())?)));
-        let Some((name, key)) = key else {
+        let (name, digits) = line.split_once(char::is_whitespace).unwrap_or_default();
+        let Ok(key) = <[u8; 32]>::from_hex(digits.trim()) else {
             return Err(wrong("a member's name and 64 hex digits were expected"));
         };
         // Whoever has that key could vote twice.
@@ -105,28 +106,10 @@ fn read(path: &Path, what: &str) -> Result<String, ConfigError> {
         ))
     };
     let metadata = fs::metadata(path).map_err(|error| wrong(&error.to_string()))?;
-    if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
-        return Err(wrong("it is not a small regular file"));
+    if !metadata.is_file() {
+        return Err(wrong("it is not a regular file"));
     }
-    fs::read_to_string(path).map_err(|error| wrong(&error.to_string()))
-}
-
-fn hex(bytes: &[u8; 32]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
-}
-
-fn unhex(text: &str) -> Option<[u8; 32]> {
-    if text.len() != 64 || !text.is_ascii() {
-        return None;
-    }
-    let mut bytes = [0; 32];
-    for (place, byte) in bytes.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(&text[place * 2..place * 2 + 2], 16).ok()?;
-    }
-    Some(bytes)
+    synod_text::read(path, FILE_BYTES_MAX).map_err(|error| wrong(&error.to_string()))
 }
 
 #[cfg(test)]
@@ -158,12 +141,18 @@ mod tests {
         ]);
         fs::write(&all, public_text(&keys)).expect("it can be written");
         assert_eq!(read_public(&all).expect("it can be read"), keys);
+        let from_windows = format!("\u{feff}{}", public_text(&keys).replace('\n', "\r\n"));
+        let utf16: Vec<u8> = from_windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [from_windows.replace(' ', "\t").into_bytes(), utf16] {
+            fs::write(&all, bytes).expect("it can be written");
+            assert_eq!(read_public(&all).expect("it can be read"), keys);
+        }
         let says = |text: &str| {
             fs::write(&all, text).expect("it can be written");
             read_public(&all).expect_err("it is malformed").to_string()
         };
         assert!(says("n1 abc").contains("pbft.keys:1: a member's name and 64 hex digits"));
-        let twice = format!("n1 {0}\nn2 {0}\n", hex(&public));
+        let twice = format!("n1 {0}\nn2 {0}\n", hex::encode(public));
         assert!(says(&twice).contains("pbft.keys:2: two members have the same key"));
     }
 }

@@ -9,7 +9,6 @@ mod discovery;
 pub mod keygen;
 mod log_fields;
 mod log_file;
-mod log_filter;
 mod log_queue;
 mod logging;
 mod notify;

@@ -16,7 +16,7 @@ use std::{fmt, io};
 use synod_member::config::{LogFormat, LogOutput, LogOutputs, Rotation};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
-use tracing_subscriber::filter::{LevelFilter, filter_fn};
+use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, MakeWriter};
@@ -26,7 +26,6 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::log_fields::{ConsoleFields, Cutting};
 use crate::log_file::LogFile;
-use crate::log_filter::LogFilter;
 use crate::log_queue::{self, LogQueue};
 
 /// How long an exiting process waits for its log to be written; then the remaining lines are lost.
@@ -43,7 +42,8 @@ pub(crate) const LAST_ERROR: &str = "synod_server::last_error";
 /// the log goes elsewhere.
 static STDERR: OnceLock<Arc<LogQueue>> = OnceLock::new();
 
-/// Starts logging for the whole process. `SYNOD_LOG` overrides the level, in `tracing`'s syntax.
+/// Starts logging for the whole process. `SYNOD_LOG` overrides the level, with a filter such
+/// as `warn,synod_node=debug`.
 ///
 /// # Errors
 /// If a thread cannot be started.
@@ -56,11 +56,11 @@ pub(crate) fn start(
     if STDERR.get().is_some() {
         return Ok(());
     }
-    let from_environment = std::env::var("SYNOD_LOG").ok().and_then(|text| LogFilter::parse(&text));
-    let filter = from_environment.or_else(|| LogFilter::parse(level)).unwrap_or_default();
-    let level_max = filter.level_max().max(LevelFilter::ERROR);
-    let filter = filter_fn(move |event| event.target() == LAST_ERROR || filter.enables(event))
-        .with_max_level_hint(level_max);
+    let from_environment = std::env::var("SYNOD_LOG").ok().and_then(|text| text.parse().ok());
+    let filter: Targets = from_environment.or_else(|| level.parse().ok()).unwrap_or_default();
+    let filter = filter.with_target(LAST_ERROR, LevelFilter::ERROR);
+    let levels = filter.iter().map(|(_, level)| level).chain(filter.default_level());
+    let level_max = levels.max().unwrap_or(LevelFilter::ERROR);
     let outputs = outputs.into();
     let has_colour = wants_colour(&outputs);
     let outputs = Outputs::open(outputs)?;

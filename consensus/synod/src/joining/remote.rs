@@ -118,7 +118,7 @@ pub async fn post(
     security: &PeerSecurity,
 ) -> Result<MemberReply, RequestError> {
     let target =
-        format!("{MEMBERSHIP_PATH}?{}&{}", to_hex(token.as_bytes()), to_hex(&request.to_bytes()));
+        format!("{MEMBERSHIP_PATH}?{}&{}", hex::encode(token), hex::encode(request.to_bytes()));
     let request = Request::post(target)
         .body(Bytes::new())
         .map_err(|error| RequestError::Other(error.to_string()))?;
@@ -148,38 +148,26 @@ fn read_reply(body: &[u8]) -> Result<MemberReply, RequestError> {
 pub fn read_request(query: &str) -> Option<(String, MemberRequest)> {
     let (token, request) = query.split_once('&')?;
     Some((
-        String::from_utf8(from_hex(token)?.into()).ok()?,
-        MemberRequest::decode_all(from_hex(request)?).ok()?,
+        String::from_utf8(hex::decode(token).ok()?).ok()?,
+        MemberRequest::decode_all(hex::decode(request).ok()?.into()).ok()?,
     ))
 }
 
 /// The body of the response to [`post`].
 pub fn write_reply(outcome: Result<MemberReply, RequestError>) -> String {
     let body = match outcome {
-        Ok(reply) => serde_json::json!({ "reply": to_hex(&reply.to_bytes()) }),
+        Ok(reply) => serde_json::json!({ "reply": hex::encode(reply.to_bytes()) }),
         Err(RequestError::WrongToken) => serde_json::json!({ "error": WRONG_TOKEN_WIRE_TEXT }),
         Err(RequestError::Other(text)) => serde_json::json!({ "error": text }),
     };
     format!("{body}\n")
 }
 
-fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn from_hex(text: &str) -> Option<Bytes> {
-    (0..text.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok())
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// A wrong token is refused with the bytes that release 0.3 sends and recognizes. Never edit
-    /// this body.
+    /// A wrong token is refused with the bytes that other members recognize. Never edit this body.
     #[test]
     fn the_refusal_of_a_wrong_token_never_changes() {
         let body = "{\"error\":\"--initial-cluster-token is not the token of this cluster\"}\n";

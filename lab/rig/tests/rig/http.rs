@@ -1,6 +1,7 @@
 //! The HTTP client against a server with prepared responses.
 
-use std::io::{BufRead, BufReader, ErrorKind, Write};
+use std::assert_matches;
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::thread;
 
@@ -8,12 +9,14 @@ use serde_json::json;
 use synod_rig::http::{CallError, Client};
 use synod_rig::{Port, WAIT_MAX};
 
-/// Reads the head of a request; a body is left for the next call to skip.
-fn read_head(stream: &mut BufReader<TcpStream>) -> String {
+/// Reads a request, and returns its head.
+fn read_request(stream: &mut BufReader<TcpStream>) -> String {
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
         assert_ne!(stream.read_line(&mut head).expect("a request"), 0);
     }
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+    stream.read_exact(&mut vec![0; length.unwrap_or(0)]).expect("a body");
     head
 }
 
@@ -26,7 +29,7 @@ fn client(connections: &'static [&'static [&'static str]]) -> Client {
         for responses in connections {
             let mut stream = BufReader::new(listener.accept().expect("a connection").0);
             for response in *responses {
-                read_head(&mut stream);
+                read_request(&mut stream);
                 stream.get_mut().write_all(response.as_bytes()).expect("it is open");
             }
         }
@@ -60,10 +63,20 @@ fn a_lost_response_differs_from_a_refusal() {
     ]);
     assert!(matches!(client.call("/v3/kv/put", &json!({})), Err(CallError::Lost(_))));
     let refusal = client.call("/v3/kv/put", &json!({}));
-    assert!(
-        matches!(&refusal, Err(CallError::Refused(error)) if error["code"] == 3),
-        "{refusal:?}"
-    );
+    assert_matches!(&refusal, Err(CallError::Refused(error)) if error["code"] == 3);
+}
+
+/// A write whose kept connection closes without a response is not sent again, although the server
+/// would accept it.
+#[test]
+fn a_write_is_never_sent_twice() {
+    const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n1";
+    let mut client = client(&[&[OK, ""], &[OK]]);
+    let mut put = || {
+        client.connect().expect("a connection");
+        client.call("/v3/kv/put", &json!({}))
+    };
+    assert_matches!([put(), put(), put()], [Ok(_), Err(CallError::Lost(_)), Ok(_)]);
 }
 
 /// A line of a stream is returned before the response ends, also when chunks split it.
@@ -74,7 +87,7 @@ fn a_stream_is_read_as_it_arrives() {
     client.headers.push(("host".to_owned(), "own".to_owned()));
     let server = thread::spawn(move || {
         let mut stream = BufReader::new(listener.accept().expect("a connection").0);
-        let head = read_head(&mut stream);
+        let head = read_request(&mut stream);
         let response = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n2\r\nb\n";
         stream.get_mut().write_all(response.as_bytes()).expect("it is open");
         (head, stream)
@@ -83,7 +96,7 @@ fn a_stream_is_read_as_it_arrives() {
     client.stream("/v3/watch", "").expect("a head").body.read_line(&mut line).expect("a line");
     assert_eq!(line, "ab\n");
     let (head, _open) = server.join().expect("no panic");
-    assert!(head.contains("host: own") && !head.contains("Host:"), "{head}");
+    assert!(head.contains("host: own") && !head.contains("127.0.0.1"), "{head}");
 }
 
 /// Nothing listens on a reserved port.

@@ -6,19 +6,20 @@ use std::process::ExitCode;
 use synod_sim::script::plain;
 use synod_store_sim::protocols;
 
+/// Bytes of a script; a larger file is refused.
+const SCRIPT_BYTES_MAX: u64 = 64 << 20;
+
 pub(super) fn replay(protocol: &str, file: &Path) -> anyhow::Result<ExitCode> {
-    let text = std::fs::read_to_string(file)
+    let text = synod_text::read(file, SCRIPT_BYTES_MAX)
         .map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?;
     let protocol = protocols::find(protocol)?.name();
-    // Some editors on Windows begin a file with a byte order mark.
-    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
-    if !has_commands(text) {
+    if !has_commands(&text) {
         anyhow::bail!(
             "{}: the script has no commands: a script begins with `cluster N`",
             file.display()
         );
     }
-    let result = crate::replay::replay(protocol, text);
+    let result = crate::replay::replay(protocol, &text);
     // The error begins with line and column.
     let (text, hash) = result.map_err(|error| anyhow::anyhow!("{}:{error}", file.display()))?;
     print!("{text}");

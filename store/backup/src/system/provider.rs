@@ -44,9 +44,9 @@ pub(super) fn client(location: &Location) -> Result<Box<dyn ObjectStore>, Error>
         && let Some(path) = variable("AWS_CA_BUNDLE")
     {
         let invalid = |why: String| Error::Other(format!("AWS_CA_BUNDLE={path}: {why}"));
-        let bundle = std::fs::read(&path).map_err(|why| invalid(why.to_string()))?;
-        let certificates =
-            Certificate::from_pem_bundle(bundle.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bundle));
+        let bundle = std::fs::read(&path).and_then(|bytes| synod_text::decode(&bytes));
+        let bundle = bundle.map_err(|why| invalid(why.to_string()))?;
+        let certificates = Certificate::from_pem_bundle(bundle.as_bytes());
         let certificates = certificates.ok().filter(|found| !found.is_empty());
         let certificates =
             certificates.ok_or_else(|| invalid("expected certificates in PEM".to_owned()))?;

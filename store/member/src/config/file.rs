@@ -4,10 +4,6 @@
 //! empty value leaves the default, the last of repeated keys counts, and unknown keys are ignored
 //! with a warning, unless they may restrict access.
 
-#![expect(clippy::disallowed_methods, reason = "it runs before the member is ready")]
-
-use std::io::Read;
-
 use serde_json::{Map, Number, Value};
 use serde_saphyr::DuplicateKeyPolicy;
 use synod_front::flag_values::ConfigError;
@@ -31,30 +27,12 @@ pub(super) fn read(path: &str) -> Result<Values, ConfigError> {
     parse(&text).map_err(|error| wrong(error.to_string()))
 }
 
-/// Reads a text file that a flag names. The text keeps its byte order mark.
+/// Reads a text file that a flag names.
 pub(super) fn read_text(path: &str) -> Result<String, String> {
-    let mut bytes = Vec::new();
-    let read =
-        std::fs::File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
-    if read.map_err(|error| error.to_string())? as u64 > BYTES_MAX {
-        return Err(format!("it is longer than the limit of {BYTES_MAX} bytes"));
-    }
-    decode(bytes).ok_or_else(|| "it is not text in UTF-8 or UTF-16; save it as UTF-8".to_owned())
-}
-
-/// Decodes UTF-8, or UTF-16 with a byte order mark, which YAML allows and PowerShell writes.
-fn decode(bytes: Vec<u8>) -> Option<String> {
-    let unit = match bytes[..] {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return String::from_utf8(bytes).ok(),
-    };
-    let (units, []) = bytes.as_chunks() else { return None };
-    char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<_, _>>().ok()
+    synod_text::read(path, BYTES_MAX).map_err(|error| error.to_string())
 }
 
 fn parse(text: &str) -> Result<Values, ConfigError> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let documents = |duplicate_keys| {
         let options =
             serde_saphyr::options! { duplicate_keys: duplicate_keys, with_snippet: false };
@@ -222,7 +200,7 @@ mod tests {
     /// unknown keys are reported.
     #[test]
     fn keys_are_flags() {
-        let text = "\u{feff}# ours\r\nname: 'm1'\r\nheartbeat-interval: 200\r\nlog-outputs: [stderr]\r\nenable-v2: true\r\n\
+        let text = "# ours\r\nname: 'm1'\r\nheartbeat-interval: 200\r\nlog-outputs: [stderr]\r\nenable-v2: true\r\n\
             initial-cluster: m1=http://h:1\r\npeer-transport-security:\r\n  auto-tls: false\r\n  cert-file: ''\r\nfavourite: 1\r\n";
         let values = parse(text).expect("a configuration");
         let got = ["name", "heartbeat-interval", "log-outputs", "initial-cluster"]
@@ -230,8 +208,6 @@ mod tests {
         assert_eq!(got, ["m1", "200", "stderr", "m1=http://h:1"]);
         assert!(values.warnings().iter().any(|warning| warning.contains("favourite")));
         assert!(parse("").expect("nothing").warnings().is_empty());
-        let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        assert_eq!(decode(utf16).as_deref(), Some(text));
     }
 
     /// What templates and programs leave in a file means what it means to etcd.
