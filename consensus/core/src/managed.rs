@@ -136,34 +136,26 @@ pub struct Renewal {
 
 /// A feature level: what a release understands. Each level includes the lower ones.
 ///
-/// Members announce their level when they connect. A command or a message is used only when its
-/// receivers know it.
+/// Members announce their level when they connect, and a peer below [`Level::FLOOR`] is refused. A
+/// command is proposed only when all members know its level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Level(pub u64);
 
 impl Level {
-    /// Releases that announce nothing.
+    /// The commands that every member knows; also the level of a peer that announces none.
     pub const UNANNOUNCED: Level = Level(0);
-    /// Users and roles; membership changes that the coordinator checks.
+    /// Users and roles.
     pub const USERS: Level = Level(1);
-    /// Beats for the failure detector; lease renewals in the log.
-    pub const BEATS: Level = Level(2);
-    /// The identity and the digest of a history; compressed transfers of the state.
+    /// The identity and the digest of a history.
     pub const HISTORIES: Level = Level(3);
     /// Quotas by key prefix.
     pub const QUOTAS: Level = Level(4);
-    /// Lease renewals without the log, which came with quotas.
-    pub const RENEWALS: Level = Level::QUOTAS;
     /// The library's commands in groups, with the names of their fields.
     pub const NAMED: Level = Level(5);
-    /// A witness for two voters.
-    pub const WITNESS: Level = Level(6);
-    /// Requests to demote a voter, which came with the witness.
-    pub const DEMOTIONS: Level = Level::WITNESS;
-    /// Members write their witness regularly, and test a new witness while they use the old one.
-    pub const WITNESS_PROOFS: Level = Level(7);
+    /// The lowest level of a peer. Data of lower levels still opens.
+    pub const FLOOR: Level = Level(7);
     /// This release.
-    pub const CURRENT: Level = Level::WITNESS_PROOFS;
+    pub const CURRENT: Level = Level(7);
 }
 
 /// The attributes that a member publishes.

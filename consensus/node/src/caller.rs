@@ -106,7 +106,7 @@ impl Caller {
     /// member.
     fn expects(&self, founder: LoneFounder) -> bool {
         let Some(theirs) = self.greeting.credentials else {
-            // An older release says nothing about its data.
+            // A caller that compares no histories says nothing about its data.
             return self.cluster == founder.cluster;
         };
         if !self.has_data() || theirs.founders_digest != founder.founders_digest {

@@ -20,7 +20,7 @@ pub(crate) enum Effect {
     SendBeat(NodeId, Beat),
     SendClaim(NodeId, Box<Claim>),
     SendLeaseMessage(NodeId, LeaseMessage),
-    SendWitnessNote(NodeId, Box<WitnessNote>, Option<ProofNote>),
+    SendWitnessNote(NodeId, Box<WitnessNote>, ProofNote),
     AskWitness(Box<WitnessRequest>),
     /// Stores a new [consent](crate::roster::Roster::consent), made from this random number.
     StoreConsent(u64),
@@ -72,9 +72,6 @@ pub(crate) enum Origin {
     Here(u64),
     /// A peer that has forwarded the request.
     Peer(NodeId, u64),
-    /// A peer of an older release. It has published the new member's address itself, and knows
-    /// fewer reasons for a refusal.
-    OlderPeer(NodeId, u64),
     /// Nobody: the leader makes the change [by itself](crate::succession).
     Leader,
 }

@@ -1,7 +1,7 @@
 //! The file `forced` of a data directory: what a member remembers of a forced recovery.
 //!
 //! It has the format of the [other small files](crate::run_files), and exists only after a start
-//! that asked to force a new cluster. Older releases ignore it.
+//! that asked to force a new cluster.
 
 use std::io;
 

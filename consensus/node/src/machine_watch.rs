@@ -123,7 +123,7 @@ impl MachineWatch {
         self.reports.retain(|id, _| roster.is_member(*id));
         let Some(own) = self.own else { return Vec::new() };
         self.record_front(now, me, roster, settings);
-        // An older release would log each report as a message that it cannot decode.
+        // A peer without that announcement would log each report as a message that it cannot decode.
         let is_receiver =
             |id| id != me && roster.is_connected(now, id) && announces_reports(roster, id);
         let voters = roster.latest().voters.iter();
@@ -263,7 +263,7 @@ mod tests {
 
     const OWN: MachineProgress = MachineProgress { applied: 10, is_installing: false };
 
-    /// The leader A, with a peer B that reports and a peer C of an older release.
+    /// The leader A, with a peer B that reports and a peer C that does not.
     fn leader() -> Fixture {
         let mut a = Fixture::member(A);
         let name = "level=0 reports=progress".to_owned();
@@ -290,7 +290,7 @@ mod tests {
         }
     }
 
-    /// An older release neither gets reports nor has to send them.
+    /// A peer without the announcement neither gets reports nor has to send them.
     #[test]
     fn an_older_release_is_judged_by_its_log() {
         let mut a = leader();

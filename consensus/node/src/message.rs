@@ -2,9 +2,7 @@
 //! responses, beats, claims and lease messages. The first byte of an envelope says which it is.
 //!
 //! The *coordinator* is the member that keeps the time of leases and orders membership changes,
-//! usually the leader. Of the requests, a release that announces no feature level knows only
-//! `Renew`, `TimeLeft` and `Reconfigure`. It does not know the reasons from [`Decline::NoMember`]
-//! on.
+//! usually the leader.
 
 use std::time::Duration;
 
@@ -29,9 +27,6 @@ pub enum MemberRequest {
     TimeLeft(i64),
     /// Check and make a membership change.
     Change(MemberChange),
-    /// Change the configuration, after the sender has published the address. Only from or to an
-    /// older release.
-    Reconfigure(Change, Guard),
     /// Admit a process without data. The leader answers at once, and other members do not forward
     /// it. Repeat it while it is [`Decline::Busy`]. [`Decline::UrlTaken`]: the old member is alive.
     /// [`Decline::NoMember`]: there is none to replace. [`Decline::NotReady`]: all that is missing
@@ -84,7 +79,7 @@ pub enum Edit {
     },
     /// Gives a learner a vote.
     Promote(NodeId),
-    /// Makes a voter a learner. A coordinator of release 0.3 ignores the request.
+    /// Makes a voter a learner.
     Demote(NodeId),
     /// Removes a member.
     Remove(NodeId),
@@ -141,20 +136,6 @@ impl Edit {
     }
 }
 
-impl MemberChange {
-    /// Converts a [`MemberRequest::Reconfigure`]. Its sender has already published the address and
-    /// checked the number of learners, so the result has no URLs and no limit. The request does not
-    /// say whether it was sent before, so it counts as a repeat.
-    pub(crate) fn published(change: Change, guard: Guard) -> MemberChange {
-        let edit = match change {
-            Change::AddLearner(id) => Edit::Add { id, peer_urls: Vec::new(), is_learner: true },
-            Change::AddVoter(id) => Edit::Add { id, peer_urls: Vec::new(), is_learner: false },
-            Change::Remove(id) => Edit::Remove(id),
-        };
-        MemberChange { edit, guard, learners_max: usize::MAX, is_repeat: true }
-    }
-}
-
 /// The coordinator's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberReply {
@@ -202,19 +183,6 @@ pub enum Decline {
     TooManyMembers,
 }
 
-impl MemberReply {
-    /// The nearest response that a release without a level can read.
-    pub(crate) fn for_older(self) -> MemberReply {
-        match self {
-            MemberReply::Declined(Decline::NoMember) => MemberReply::Declined(Decline::NoLearner),
-            MemberReply::Declined(why) if why as u8 > Decline::Unhealthy as u8 => {
-                MemberReply::Declined(Decline::Unhealthy)
-            }
-            other => other,
-        }
-    }
-}
-
 /// The reasons by their number on the wire, which is their position in [`Decline`].
 const DECLINES: [Decline; 10] = [
     Decline::Busy,
@@ -238,21 +206,16 @@ pub enum Envelope {
     Request(u64, MemberRequest),
     /// The response to the request with this number.
     Reply(u64, MemberReply),
-    /// A sign of life; only for peers of [`Level::BEATS`](synod_core::Level::BEATS).
+    /// A sign of life.
     Beat(Beat),
-    /// A message between the programs that run the nodes, which a node ignores, and so do older
-    /// releases.
+    /// A message between the programs that run the nodes, which a node ignores.
     Service(bytes::Bytes),
     /// The sender's position in its history; only for peers that have sent credentials.
     Claim(Box<Claim>),
     /// Lease renewals that are not in the log.
     Lease(Box<LeaseMessage>),
-    /// The sender's view of the witness; only for peers of
-    /// [`Level::WITNESS`](synod_core::Level::WITNESS).
-    Witness(Box<WitnessNote>),
-    /// The same with its proof, for peers of
-    /// [`Level::WITNESS_PROOFS`](synod_core::Level::WITNESS_PROOFS).
-    WitnessProof(Box<WitnessNote>, ProofNote),
+    /// The sender's view of the witness, with its proof.
+    Witness(Box<WitnessNote>, ProofNote),
     /// The progress of the sender's state machine; only for peers that have published
     /// [`MachineProgress::ANNOUNCEMENT`].
     Progress(MachineProgress),
@@ -261,16 +224,10 @@ pub enum Envelope {
 impl Wire for MemberRequest {
     fn encode(&self, out: &mut BytesMut) {
         // Every request begins with a tag and the ID of a lease or a member. `Scale` has no ID, and
-        // sends zero.
+        // sends zero. The tags 2 to 7 are retired.
         let (tag, number) = match self {
             MemberRequest::Renew(lease) => (0, *lease as u64),
             MemberRequest::TimeLeft(lease) => (1, *lease as u64),
-            MemberRequest::Reconfigure(Change::AddLearner(node), Guard::Quorum) => (2, node.0),
-            MemberRequest::Reconfigure(Change::AddVoter(node), Guard::Quorum) => (3, node.0),
-            MemberRequest::Reconfigure(Change::Remove(node), Guard::Quorum) => (4, node.0),
-            MemberRequest::Reconfigure(Change::AddLearner(node), Guard::None) => (5, node.0),
-            MemberRequest::Reconfigure(Change::AddVoter(node), Guard::None) => (6, node.0),
-            MemberRequest::Reconfigure(Change::Remove(node), Guard::None) => (7, node.0),
             MemberRequest::Change(change) => (8, change.edit.member().0),
             MemberRequest::Join(applicant) => (9, applicant.id.0),
             MemberRequest::Scale(_) => (10, 0),
@@ -295,12 +252,6 @@ impl Wire for MemberRequest {
         match tag {
             0 => Ok(MemberRequest::Renew(number as i64)),
             1 => Ok(MemberRequest::TimeLeft(number as i64)),
-            2 => Ok(MemberRequest::Reconfigure(Change::AddLearner(node), Guard::Quorum)),
-            3 => Ok(MemberRequest::Reconfigure(Change::AddVoter(node), Guard::Quorum)),
-            4 => Ok(MemberRequest::Reconfigure(Change::Remove(node), Guard::Quorum)),
-            5 => Ok(MemberRequest::Reconfigure(Change::AddLearner(node), Guard::None)),
-            6 => Ok(MemberRequest::Reconfigure(Change::AddVoter(node), Guard::None)),
-            7 => Ok(MemberRequest::Reconfigure(Change::Remove(node), Guard::None)),
             8 => decode_change(node, from).map(MemberRequest::Change),
             9 => {
                 let name = text(from.bytes("name")?);
@@ -308,9 +259,11 @@ impl Wire for MemberRequest {
                 Ok(MemberRequest::Join(Applicant { id: node, name, peer_urls, is_verified: false }))
             }
             10 => decode_urls(from).map(MemberRequest::Scale),
-            other => {
-                Err(WireError::Invalid { what: "request", value: other.into(), allowed: "0 to 10" })
-            }
+            other => Err(WireError::Invalid {
+                what: "request",
+                value: other.into(),
+                allowed: "0, 1, or 8 to 10",
+            }),
         }
     }
 }
@@ -460,11 +413,7 @@ impl Envelope {
                 out.extend_from_slice(&[6]);
                 message.encode(out);
             }
-            Envelope::Witness(note) => {
-                out.extend_from_slice(&[7]);
-                note.encode(out);
-            }
-            Envelope::WitnessProof(note, proof) => {
+            Envelope::Witness(note, proof) => {
                 out.extend_from_slice(&[9]);
                 note.encode(out);
                 proof.encode(out);
@@ -493,12 +442,13 @@ impl Envelope {
             4 => from.bytes("message").map(Envelope::Service),
             5 => Wire::decode(from).map(Envelope::Claim),
             6 => Wire::decode(from).map(Envelope::Lease),
-            7 => Wire::decode(from).map(Envelope::Witness),
             8 => Wire::decode(from).map(Envelope::Progress),
-            9 => Ok(Envelope::WitnessProof(Wire::decode(from)?, Wire::decode(from)?)),
-            other => {
-                Err(WireError::Invalid { what: "envelope", value: other.into(), allowed: "0 to 9" })
-            }
+            9 => Ok(Envelope::Witness(Wire::decode(from)?, Wire::decode(from)?)),
+            other => Err(WireError::Invalid {
+                what: "envelope",
+                value: other.into(),
+                allowed: "0 to 6, 8 or 9",
+            }),
         }
     }
 }
@@ -523,9 +473,9 @@ mod tests {
             peer_urls: peer_urls.clone(),
             is_verified: false,
         };
-        let said: [Envelope; 19] = [
+        let said: [Envelope; 17] = [
             Envelope::Progress(MachineProgress { applied: 300, is_installing: true }),
-            Envelope::WitnessProof(Box::default(), ProofNote::default()),
+            Envelope::Witness(Box::default(), ProofNote::default()),
             Envelope::Request(1, MemberRequest::Join(applicant)),
             Envelope::Request(1, MemberRequest::Scale(peer_urls.clone())),
             change(Edit::Add { id, peer_urls: peer_urls.clone(), is_learner: true }),
@@ -534,14 +484,6 @@ mod tests {
             change(Edit::Demote(id)),
             change(Edit::Remove(id)),
             Envelope::Reply(9, MemberReply::Declined(Decline::TooManyMembers)),
-            Envelope::Request(
-                5,
-                MemberRequest::Reconfigure(Change::AddLearner(NodeId(u64::MAX)), Guard::Quorum),
-            ),
-            Envelope::Request(
-                6,
-                MemberRequest::Reconfigure(Change::Remove(NodeId(7)), Guard::None),
-            ),
             Envelope::Reply(7, MemberReply::Changed),
             Envelope::Reply(8, MemberReply::Declined(Decline::NoLearner)),
             Envelope::Request(1, MemberRequest::Renew(-5)),

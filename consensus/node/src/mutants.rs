@@ -83,9 +83,6 @@ synod_core::thread_mutants! {
     /// A stopping leader hands over to a member that has just stopped, and writes wait for a
     /// timeout.
     HandsOverToStopped,
-    /// A peer that is barred for its older release counts as alive for ever, so that nobody can
-    /// replace it.
-    BarredCountsAsAlive,
     /// A member forgets all runs of its peers when a loss of power tears their file.
     PeersHaveNoCopy,
     /// A restarted member stops as a duplicate while its peers still take its last run for alive.

@@ -228,18 +228,21 @@ impl Roster {
         self.known.levels.get(&id).copied()
     }
 
-    /// This member's *consent* to a witness: a random number that lasts only as long as no older
-    /// release runs as either voter. Such a release may change the voters without regard to the
-    /// witness, so a registration from before must not be used afterwards.
+    /// Whether this peer has ever been connected, in this run or before.
+    pub(crate) fn has_met(&self, id: NodeId) -> bool {
+        self.known.levels.contains_key(&id)
+    }
+
+    /// This member's *consent* to a witness: a random number that a registration must repeat.
     ///
-    /// It is stored among the peers' levels, because an older release that runs on this directory
-    /// erases every level without an address.
+    /// It is stored among the peers' levels, where a program without witnesses erases it. Such a
+    /// program may change the voters, so a registration from before must not be used afterwards.
     pub(crate) fn consent(&self) -> Option<u64> {
         self.level_of(WITNESS_KEY).map(|stored| stored.0)
     }
 
     pub(crate) fn store_consent(&mut self, random: u64) {
-        // The high bit keeps the entry from looking like a peer of an older release.
+        // The high bit keeps the entry from looking like a peer's level.
         self.known.levels.insert(WITNESS_KEY, Level(random | 1 << 63));
         self.is_dirty = true;
         self.is_host_current = false;
@@ -250,9 +253,8 @@ impl Roster {
         if self.level < needed {
             return Some(self.me);
         }
-        // From `HISTORIES` on, `is_barred` disconnects every release below the level in use, so no
-        // such release can get the command.
-        if self.level_in_use >= needed.max(Level::HISTORIES) {
+        // `is_barred` disconnects every peer below the level in use, so none can get the command.
+        if self.level_in_use >= needed {
             return None;
         }
         let may_be_below = |id: NodeId| match self.level_of(id) {
@@ -293,19 +295,15 @@ impl Roster {
     /// Whether a peer that has announced this level must be disconnected.
     fn is_barred(&self, id: NodeId, announced: Level, context: Context) -> bool {
         mutant!(IgnoresOlderMembers => return false);
-        let is_below_state = announced < self.level_in_use;
-        // A release that announces no level may still know the commands of `Level::USERS`. So a low
-        // level bars a peer only if it was downgraded, or if the state uses `Level::HISTORIES`,
-        // which no such release knows.
-        let is_downgraded = self.level_of(id).is_some_and(|was| announced < was);
-        let is_level_reliable = is_downgraded || self.level_in_use >= Level::HISTORIES;
-        if is_below_state && is_level_reliable {
+        if announced < self.level_in_use {
             return true;
         }
         // `member_below` does not wait for joining members, so they must not be older. But to a
         // member that is catching up, any peer may seem to be joining, even the leader.
-        let can_judge = context.has_caught_up || is_below_state;
-        can_judge && context.leader != Some(id) && announced < self.level && self.is_joining(id)
+        context.has_caught_up
+            && context.leader != Some(id)
+            && announced < self.level
+            && self.is_joining(id)
     }
 
     /// Decides whether a peer may connect, and notes its address and level. The caller must call
@@ -455,10 +453,7 @@ impl Roster {
         let barred: BTreeSet<NodeId> =
             self.announced.iter().filter(is_barred).map(|(id, _)| *id).collect();
         let mut levels = self.levels_to_keep(&barred);
-        let is_older = |id| levels.get(id).is_some_and(|level| *level < Level::WITNESS);
-        let keeps_consent =
-            self.level >= Level::WITNESS && !self.latest.voters.iter().any(is_older);
-        levels.retain(|id, _| addresses.contains_key(id) || (*id == WITNESS_KEY && keeps_consent));
+        levels.retain(|id, _| addresses.contains_key(id) || *id == WITNESS_KEY);
 
         let outside = addresses.keys().filter(|id| **id != self.me && !self.is_member(**id));
         self.guests =
@@ -494,7 +489,7 @@ impl Roster {
     /// The levels that the peers have announced, in this run or before.
     fn levels_to_keep(&self, barred: &BTreeSet<NodeId>) -> BTreeMap<NodeId, Level> {
         let mut levels = self.known.levels.clone();
-        // A barred peer keeps its earlier level, which shows that it was downgraded.
+        // A barred peer keeps its earlier level.
         levels.extend(self.announced.iter().filter(|(id, _)| !barred.contains(id)));
         // A joining member that is barred must not count in `member_below`.
         levels.retain(|id, _| !(barred.contains(id) && self.is_joining(*id)));
@@ -564,19 +559,6 @@ mod tests {
 
     fn peers(roster: &Roster) -> Vec<u64> {
         roster.known.addresses.keys().map(|id| id.0).collect()
-    }
-
-    /// A voter's downgrade ends the consent to a witness, and its upgrade does not bring that back.
-    #[test]
-    fn an_older_voter_ends_the_consent() {
-        let mut roster = roster();
-        roster.store_consent(7);
-        for (level, has_consent) in
-            [(Level::WITNESS, true), (Level::NAMED, false), (Level::WITNESS, false)]
-        {
-            assert_eq!(greet(&mut roster, 2, level), Ok(()));
-            assert_eq!(roster.consent().is_some(), has_consent);
-        }
     }
 
     /// An unknown peer is admitted and dialled, forgotten when it stays silent, and refused once it
@@ -659,18 +641,6 @@ mod tests {
             Level::UNANNOUNCED,
         );
         assert_eq!(roster.member_below(Level::USERS), None);
-        assert_eq!(greet(&mut roster, 3, Level::UNANNOUNCED), Err(Rejection::Older(NodeId(3))));
-    }
-
-    /// Members that already use users under a release that announces nothing stay connected; a new
-    /// one is barred.
-    #[test]
-    fn an_older_release_may_stay_but_not_join() {
-        let mut roster = roster();
-        let added =
-            MemberAttributes { peer_urls: vec!["url 3".to_owned()], ..MemberAttributes::default() };
-        roster.set_table(BTreeMap::from([(3, added)]).into(), Level::USERS);
-        assert_eq!(greet(&mut roster, 2, Level::UNANNOUNCED), Ok(()));
         assert_eq!(greet(&mut roster, 3, Level::UNANNOUNCED), Err(Rejection::Older(NodeId(3))));
     }
 }

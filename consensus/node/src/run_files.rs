@@ -9,7 +9,7 @@
 //! stops or a peer is new, has restarted or is gone, but not each time a peer's promise rises: an
 //! outdated file detects fewer rollbacks, and accuses nobody falsely. A loss of power may tear a
 //! write, so synced writes also put a copy at offset 4096, unless the content is longer than that.
-//! A damaged file counts as missing. Older releases ignore both files.
+//! A damaged file counts as missing.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -120,7 +120,7 @@ mod tests {
 
     const URL: &str = "http://a:2380";
 
-    /// The entry that release 0.3 stores under this name.
+    /// The stored entry with this name.
     fn stored_entry(name: &str) -> MemberAttributes {
         MemberAttributes {
             name: name.to_owned(),
@@ -129,8 +129,7 @@ mod tests {
         }
     }
 
-    /// A vacancy has the key and the name that release 0.3 gives it, so a leader of either release
-    /// can continue it.
+    /// The key and the name of a vacancy are stored, so they must never change.
     #[test]
     fn the_entry_of_a_vacancy_never_changes() {
         let key = NodeId(0x84e2_0923_40b5_b6db);
@@ -148,7 +147,7 @@ mod tests {
         }
     }
 
-    /// The target of scaling has the key and the name that release 0.3 gives it.
+    /// The key and the name of the target of scaling are stored, so they must never change.
     #[test]
     fn the_entry_of_scaling_never_changes() {
         let expected =

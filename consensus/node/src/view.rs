@@ -62,7 +62,7 @@ impl View<'_> {
     }
 
     /// The priority that this member announces. A follower whose state machine is behind claims
-    /// none, so neither an early election nor a leader of release 0.5 prefers it.
+    /// none, so that neither an early election nor the leader prefers it.
     pub(crate) fn leader_priority(&self) -> u64 {
         let is_fit = self.leads() || self.machine_keeps_up(self.me);
         mutant!(PrefersLaggingMember => let is_fit = true);

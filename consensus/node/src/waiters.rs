@@ -57,8 +57,7 @@ pub(crate) enum BarrierPurpose {
 /// A request for the coordinator.
 struct Request<R> {
     request: MemberRequest,
-    /// `None` for the last step of a membership change, sent to an older leader.
-    requester: Option<R>,
+    requester: R,
     /// When it was last sent to another member, if it waits for that response.
     sent_at: Option<Time>,
     /// Whether a retry is scheduled.
@@ -69,7 +68,6 @@ struct Request<R> {
 /// handles them later in the flush. Each `u64` is the number of the command that has ended.
 pub(crate) enum Completion {
     ChangeStep(u64, Result<(), Failure>),
-    ChangeForwarded(Result<MemberReply, Failure>),
     Publish(Result<(), Failure>),
     Renewals(u64, Result<(), Failure>),
     Barrier(BarrierPurpose, Result<(), Failure>),
@@ -154,7 +152,7 @@ impl<C: Callers> Waiters<C> {
         &mut self,
         now: Time,
         request: MemberRequest,
-        requester: Option<C::Requester>,
+        requester: C::Requester,
     ) -> u64 {
         self.last_request += 1;
         self.deadlines.push_back((now + self.timeout, WaitId::Request(self.last_request)));
@@ -248,10 +246,7 @@ impl<C: Callers> Waiters<C> {
         callers: &mut C,
     ) {
         let Some(request) = self.requests.remove(&number) else { return };
-        match request.requester {
-            Some(requester) => callers.answered(requester, outcome),
-            None => self.completions.push(Completion::ChangeForwarded(outcome)),
-        }
+        callers.answered(request.requester, outcome);
     }
 
     /// The waits of the node itself that have ended.
@@ -495,7 +490,7 @@ mod tests {
     fn requests_are_repeated() {
         let (mut waiters, mut answers) = waiters();
         for (second, name) in (0..).zip(["first", "second", "third"]) {
-            let number = waiters.add_request(at(second), MemberRequest::Renew(1), Some(name));
+            let number = waiters.add_request(at(second), MemberRequest::Renew(1), name);
             waiters.note_sent(at(second), number);
         }
         waiters.end_request(1, Ok(MemberReply::NoLease), &mut answers);

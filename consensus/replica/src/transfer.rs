@@ -8,7 +8,7 @@
 //! Another thread opens the snapshot and reads its chunks, one at a time. No timeout runs while a
 //! transfer waits for that.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
@@ -81,8 +81,6 @@ pub(crate) struct Transfers {
     next_id: TransferId,
     /// The jobs that open the snapshots of new transfers.
     jobs: Vec<ReadJob>,
-    /// The peers that know compressed chunks.
-    pub(crate) compressed_for: BTreeSet<NodeId>,
     /// The transfers that have ended since the last flush, for the state machine's reports.
     pub(crate) outcomes: Vec<(NodeId, Result<(), String>)>,
 }
@@ -119,7 +117,6 @@ struct Outgoing {
     opening: Option<Fetch<io::Result<SnapshotRef>>>,
     /// The chunk that is being read, with its offset.
     reading: Option<(u64, Fetch<io::Result<ChunkData>>)>,
-    is_compressed: bool,
     /// The protocol's message, which travels with the last chunk.
     message: AnyMessage,
     /// The receiver has everything before this offset.
@@ -153,7 +150,6 @@ impl Transfers {
             pauses: BTreeMap::new(),
             next_id: first_id,
             jobs: Vec::new(),
-            compressed_for: BTreeSet::new(),
             outcomes: Vec::new(),
         }
     }
@@ -186,7 +182,6 @@ impl Transfers {
             snapshot: own.clone(),
             opening: Some(opening),
             reading: None,
-            is_compressed: false,
             message,
             held: 0,
             sent: 0,
@@ -276,8 +271,6 @@ impl Transfers {
         let mut failed = Vec::new();
         let chunk_bytes = self.limits.chunk_bytes;
         self.outgoing.retain(|to, outgoing| {
-            // The peer may restart as another release.
-            outgoing.is_compressed = self.compressed_for.contains(to);
             let Err(failure) = outgoing.pump(now, *to, chunk_bytes, &mut emit) else { return true };
             let TransferFailure::Unreadable(error) = failure else {
                 self.outcomes.push((*to, Err("the peer does not answer".to_owned())));
@@ -336,10 +329,9 @@ impl Outgoing {
         let (_, read) = self.reading.get_or_insert_with(|| {
             let snapshot = self.snapshot.clone();
             let offset = self.sent;
-            let is_compressed = self.is_compressed;
             let (read, job) = Fetch::of(move || {
                 let data = snapshot.read(offset, bytes)?;
-                let compressed = if is_compressed { compress(&data) } else { None };
+                let compressed = compress(&data);
                 Ok((data, compressed))
             });
             emit(Effect::Fetch(job));
@@ -521,23 +513,14 @@ mod tests {
         assert_eq!(sent, [0, 50, 51]);
     }
 
-    /// Only a peer that knows compressed chunks gets them, and both forms decode to the same bytes.
+    /// A chunk travels compressed, and decodes to the same bytes.
     #[test]
-    fn chunks_are_compressed_for_peers_that_know_it() {
+    fn chunks_are_compressed() {
         use synod_core::Wire;
         let (mut transfers, mut lengths) =
             (Transfers::new(TransferLimits::default(), 0), Vec::new());
-        transfers.compressed_for.insert(PEER);
-        for to in [PEER, NodeId(3)] {
-            let own = SnapshotRef::in_memory(Index(9), vec![5; 9000].into());
-            transfers.start(
-                at(0),
-                to,
-                &own.clone(),
-                || Box::new(|| Ok(own)),
-                AnyMessage::new(0u64),
-            );
-        }
+        let own = SnapshotRef::in_memory(Index(9), vec![5; 9000].into());
+        transfers.start(at(0), PEER, &own.clone(), || Box::new(|| Ok(own)), AnyMessage::new(0u64));
         transfers.pump(at(0), |effect| match effect {
             Effect::Send(_, packet) => {
                 lengths.push(packet.to_bytes().len());
@@ -549,7 +532,7 @@ mod tests {
             Effect::Fetch(job) => job(),
             Effect::Unreadable(error) => panic!("{error}"),
         });
-        assert!(matches!(lengths[..], [(..100), (9000..)]), "{lengths:?}");
+        assert!(matches!(lengths[..], [(..100)]), "{lengths:?}");
     }
 
     /// The only chunk of an empty snapshot is sent again only after a timeout.
@@ -571,7 +554,7 @@ mod tests {
             transfers.on_held(at(*second), PEER, 0, 0);
             pump(&mut transfers, at(*second)).1
         });
-        assert!(matches!(failed_at, Some(600..620)), "{failed_at:?}");
+        std::assert_matches!(failed_at, Some(600..620));
     }
 
     /// On a link where a chunk takes three seconds, the transfer completes, and few chunks are sent

@@ -149,7 +149,7 @@ pub enum Packet {
         /// Which transfer.
         transfer: TransferId,
     },
-    /// A message of a repair. Older releases ignore it.
+    /// A message of a repair.
     Repair(RepairMessage),
 }
 

@@ -44,8 +44,7 @@ pub fn show_envelope(envelope: &Envelope) -> String {
         Envelope::Reply(_, reply) => format!("Response {{ {reply:?} }}"),
         Envelope::Lease(message) => format!("{message:?}"),
         Envelope::Progress(progress) => format!("{progress:?}"),
-        Envelope::Witness(note) => format!("{note:?}"),
-        Envelope::WitnessProof(note, proof) => format!("{note:?} {proof:?}"),
+        Envelope::Witness(note, proof) => format!("{note:?} {proof:?}"),
         Envelope::Claim(claim) => claim.to_string(),
         Envelope::Service(_) => "Service".to_owned(),
         Envelope::Beat(Beat { term, leader, unreachable, .. }) => {

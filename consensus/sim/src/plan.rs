@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use synod_core::{AnyOptions, Level, NodeId};
+use synod_core::{AnyOptions, NodeId};
 use synod_node::Detection;
 
 use crate::any_family::AnyFamily;
@@ -106,17 +106,6 @@ impl Plan {
             || self.replaces_wiped()
             || self.has_accidents()
             || self.witness_delay.is_some()
-    }
-
-    /// The feature level of this run's older release. Beside a witness it is the last release
-    /// without witnesses, which no other rule keeps out of the cluster, or the first with them.
-    pub(crate) fn older_level(&self) -> Level {
-        match self.witness_delay {
-            None => Level::UNANNOUNCED,
-            // The delay is random, and saves a draw.
-            Some(delay) if delay.as_micros() % 2 == 0 => Level::NAMED,
-            Some(_) => Level::WITNESS,
-        }
     }
 
     /// Whether operators have accidents with data directories in this run.

@@ -1,7 +1,7 @@
 //! The file `node.json` in a data directory: whose it is, and what the node remembers of its peers.
 //!
 //! Its first field is the CRC-32C of the text after that field, and `node.json.copy` stands in if
-//! it is damaged or missing. Release 0.4 and earlier ignore both, and write a file without a sum.
+//! it is damaged or missing. A file without that field is read unchecked.
 
 #![expect(clippy::disallowed_methods, reason = "it runs before the node is ready")]
 
@@ -37,8 +37,8 @@ pub(crate) struct NodeFile {
     /// The ID in the program's configuration, if this node has replaced that member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) configured_id: Option<u64>,
-    /// The founders' IDs and original addresses, which `Config::join` does not give. Release 0.3
-    /// has stored none.
+    /// The founders' IDs and original addresses, which `Config::join` does not give. Older files
+    /// lack them.
     #[serde(default)]
     pub(crate) founders: Vec<(u64, String)>,
     cluster: u64,
@@ -111,13 +111,20 @@ impl NodeFile {
     }
 
     pub(crate) fn peers(&self) -> KnownPeers {
+        // A lower level is out of date, because the peer can connect only after its upgrade. It
+        // must not hold up the commands while that peer is down.
+        let at_least_floor = |level: u64| Level(level).max(Level::FLOOR);
         KnownPeers {
             addresses: self
                 .addresses
                 .iter()
                 .map(|(id, urls)| (NodeId(*id), urls.clone()))
                 .collect(),
-            levels: self.levels.iter().map(|(id, level)| (NodeId(*id), Level(*level))).collect(),
+            levels: self
+                .levels
+                .iter()
+                .map(|(id, level)| (NodeId(*id), at_least_floor(*level)))
+                .collect(),
         }
     }
 

@@ -8,9 +8,7 @@ use synod_core::{Level, WireError};
 use crate::op_wire::{AUTH, MARK, PREFIX_QUOTA, SIGNED, unsigned};
 use crate::{OpError, Store};
 
-/// The level that the command with this payload needs. Commands for users need `Level::USERS`,
-/// although some releases from before the levels understand them: those announce no level, and so
-/// cannot be distinguished from still older releases.
+/// The level that the command with this payload needs.
 #[must_use]
 pub fn of_command(payload: &[u8]) -> Level {
     // Checked first, because this command needs the higher level also inside a signed one.

@@ -22,7 +22,7 @@ use crate::error::DataDirError;
 use crate::layout::paths::Paths;
 
 const FIRST_LINE: &str = "synod-member 2";
-/// The first line in the flat layout of earlier releases. The other lines are the same.
+/// The first line in the flat layout. The other lines are the same.
 const FIRST_LINE_FLAT: &str = "synod-member 1";
 /// Bytes of the file `member/identity`; a larger one is damaged.
 const FILE_BYTES_MAX: u64 = 1 << 20;

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Numbers are little-endian, and the checksum is computed as a block's is. A file without a
-//! [dictionary](crate::dictionary) has format 1, the only one that releases up to 0.4 read.
+//! [dictionary](crate::dictionary) has format 1.
 //!
 //! The dictionary is stored twice, because all short values of the file would be lost with it. The
 //! zeros keep the copies in different sectors: they are as long as a sector, or as the dictionary

@@ -1,8 +1,8 @@
 //! The store's long values: compressed, checksummed files behind a bounded cache.
 //!
 //! A value is found by the revision that wrote it. Values are stored in that order in *blocks*,
-//! the units of compression and of reading. A member puts one value into each; in files of release
-//! 0.4 and older, a block has 16 KiB of values. Blocks form a *run*, which is *sealed* in the
+//! the units of compression and of reading. A member puts one value into each; in older
+//! files, a block has 16 KiB of values. Blocks form a *run*, which is *sealed* in the
 //! background: written to the end of a *segment* file and synced. Until then the log is what makes
 //! its values durable. A snapshot names sealed runs instead of copying them, and a file is deleted
 //! once neither a state in memory nor a snapshot on disk needs it.

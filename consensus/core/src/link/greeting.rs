@@ -11,8 +11,8 @@ pub struct Greeting {
     pub addresses: Vec<String>,
     /// The feature level of the peer's release.
     pub level: Level,
-    /// The peer's process and data directory; `None` if it compares no histories, as in older
-    /// releases.
+    /// The peer's process and data directory; `None` if it compares no histories, as under
+    /// proof of work.
     pub credentials: Option<Credentials>,
 }
 
@@ -37,10 +37,10 @@ pub struct Credentials {
     pub expected_name: u64,
     /// Whether the sender takes part in the protocol, and is connected to a majority that does.
     pub has_quorum: bool,
-    /// The sender's exchanges with the receiver; `None` if its release does not count them.
+    /// The sender's exchanges with the receiver; `None` if it does not count them.
     pub exchanges: Option<ExchangeCounts>,
     /// Whether the sender may have missed a forced recovery, so that it cannot vouch for the
-    /// cluster. It is false from older releases.
+    /// cluster.
     pub is_out_of_touch: bool,
 }
 
@@ -91,6 +91,6 @@ pub enum DialledUrl {
     Own,
     /// The URLs only resolve to this process's address.
     Foreign,
-    /// The caller's release does not say what it dials.
+    /// The caller does not say what it dials, or this process has no URL to compare.
     Unstated,
 }

@@ -93,8 +93,7 @@ mod tests {
 
     const ME: NodeId = NodeId(0xab0c);
 
-    /// The texts that release 0.3 sends, and what they mean to the refused member. Never edit a
-    /// row.
+    /// The texts on the wire, and what they mean to the refused member. Never edit a row.
     const PINNED: [(Rejection, &str, Option<LinkEvent>); 6] = [
         (
             Rejection::Removed(ME),

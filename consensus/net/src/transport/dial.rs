@@ -85,7 +85,8 @@ impl DialError {
             || matches!(error.kind(), ConnectionReset | InvalidData | UnexpectedEof)
     }
 
-    /// Whether the peer refuses this member, or one of the two refuses the other's certificate.
+    /// Whether the peer refuses this member, or one of the two refuses the other's certificate or
+    /// release.
     pub(super) fn is_refusal(&self) -> bool {
         let DialError::Io(error) = self else { return true };
         // A peer whose URL has changed to https:// has no TLS until its restart.
@@ -183,8 +184,7 @@ impl PeerSecurity {
 #[derive(Clone, Copy)]
 pub(super) enum Purpose {
     Link(Channel),
-    /// Every release accepts a connection for snapshot chunks, and answers pings on it. So a probe
-    /// is such a connection, which wants no notices.
+    /// A probe is a connection for snapshot chunks that only sends pings, and wants no notices.
     Probe,
 }
 
@@ -244,6 +244,9 @@ impl Dialler {
             self.read_welcome(&mut stream).await
         };
         let level = connect::step("the handshake", limit, handshake).await?;
+        if let Some(reason) = hello::below_floor(self.to, level) {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, reason).into());
+        }
         Ok(Connection { stream, level, remote })
     }
 

@@ -5,10 +5,10 @@
 //! are fixed: see [`synod_core::link::Rejection`]. The preamble begins with a byte that no HTTP request
 //! begins with, to tell the two apart on one port.
 //!
-//! Both announce their feature level where older releases ignore it: as one of the addresses of the
-//! `Hello`, and as the payload of the `Welcome`. The credentials of the connecting member are
-//! another such address, and so are the URLs that it dials, and the mark of a link that reads
-//! notices.
+//! Both announce their feature level: as one of the addresses of the `Hello`, and as the payload of
+//! the `Welcome`. Either side refuses a peer below [`Level::FLOOR`]. The credentials of the
+//! connecting member are another such address, and so are the URLs that it dials, and the mark of a
+//! link that reads notices.
 
 use bytes::{Bytes, BytesMut};
 use synod_core::Level;
@@ -49,8 +49,7 @@ pub enum Channel {
     /// Snapshot chunks and messages between services: large, and separate so that they never delay
     /// protocol messages. Probes of routes use this kind too.
     Bulk,
-    /// Liveness beats: tiny, and separate so that nothing delays them. Releases below
-    /// `Level::BEATS` refuse it.
+    /// Liveness beats: tiny, and separate so that nothing delays them.
     Beats,
 }
 
@@ -190,8 +189,8 @@ pub(super) fn presented(credentials: Credentials) -> Bytes {
 
 /// Inverts the token's half of the expected name, as in every `Hello` that has the dialled URLs.
 ///
-/// Release 0.4 ignores those URLs, and would take an unrelated cluster with the same name and token
-/// for its own earlier cluster. It would then stop, or stop the caller.
+/// A receiver that ignores those URLs would otherwise take an unrelated cluster with the same name
+/// and token for its own earlier cluster, and stop. All other receivers invert the bits again.
 pub(super) fn invert_token(mut credentials: Credentials) -> Credentials {
     const TOKEN_BITS: u64 = 0xffff_ffff << 32;
     if credentials.expected_name != 0 {
@@ -212,6 +211,20 @@ pub(super) fn announced(text: &[u8]) -> Level {
         .ok()
         .and_then(|text| text.strip_prefix(LEVEL_PREFIX)?.parse().ok());
     number.map_or(Level::UNANNOUNCED, Level)
+}
+
+/// The reason to refuse a peer that has announced this level, if the level is below the floor.
+pub(super) fn below_floor(peer: NodeId, level: Level) -> Option<String> {
+    if level >= Level::FLOOR {
+        return None;
+    }
+    Some(format!(
+        "member {peer} runs a release of Synod that is too old to be a peer (feature level {}, \
+         needed: {}); upgrade the cluster through Synod 0.6, or stop all members and upgrade them \
+         together",
+        level.0,
+        Level::FLOOR.0
+    ))
 }
 
 impl Hello {
@@ -242,8 +255,7 @@ impl Hello {
         Greeting {
             from: self.from.member,
             credentials: self.addresses.iter().find_map(|text| {
-                // Earlier releases send fewer fields, which read as zero; a later one may append
-                // more.
+                // Missing fields read as zero, and further fields are ignored.
                 let encoded = [text.strip_prefix(CREDENTIALS_PREFIX)?, &[0; 16]].concat();
                 let sent = Credentials::decode(&mut Reader::new(encoded.into())).ok()?;
                 Some(if self.dialled_urls().is_some() { invert_token(sent) } else { sent })
@@ -272,6 +284,8 @@ impl Hello {
             Some(format!(
                 "protocol mismatch: the peer runs {theirs:?}, this member runs {protocol:?}"
             ))
+        } else if let Some(reason) = below_floor(from, self.greeting().level) {
+            Some(reason)
         } else if self.to != me {
             Some(format!(
                 "member {} was dialled, but this is member {me}: check the peer URLs",
@@ -326,7 +340,7 @@ mod tests {
             from: from(7, 1),
             to: NodeId(2),
             channel: Channel::Bulk,
-            addresses: vec![Bytes::from_static(b"http://h:1")],
+            addresses: vec![announcement(), Bytes::from_static(b"http://h:1")],
         }
     }
 
@@ -343,11 +357,8 @@ mod tests {
     /// The announcement is read as a level, and not as an address.
     #[test]
     fn levels_are_announced_among_the_addresses() {
-        let mut announcing = hello();
-        announcing.addresses.insert(0, announcement());
-        assert_eq!(hello().greeting().level, Level::UNANNOUNCED);
-        assert_eq!(announcing.greeting(), Greeting { level: Level::CURRENT, ..hello().greeting() });
-        assert_eq!(announcing.greeting().addresses, ["http://h:1"]);
+        assert_eq!(hello().greeting().level, Level::CURRENT);
+        assert_eq!(hello().greeting().addresses, ["http://h:1"]);
     }
 
     /// Every mismatch is refused with its reason.
@@ -359,6 +370,8 @@ mod tests {
             (Hello { version: 9, ..hello() }, "version"),
             (Hello { from: from(8, 1), ..hello() }, "cluster ID mismatch"),
             (Hello { protocol: Bytes::from_static(b"pbft"), ..hello() }, "protocol mismatch"),
+            (Hello { addresses: vec![], ..hello() }, "feature level 0, needed: 7"),
+            (Hello { addresses: vec!["synod-level=6".into()], ..hello() }, "stop all members"),
             (Hello { to: NodeId(3), ..hello() }, "was dialled"),
             (Hello { from: from(7, 2), ..hello() }, "itself"),
         ];

@@ -81,8 +81,7 @@ const OPENING_MAX: Duration = Duration::from_secs(10);
 /// The heartbeat interval that paces the probes, unless [`Transport::with_heartbeat`] gives
 /// another.
 const DEFAULT_HEARTBEAT: Duration = Duration::from_millis(100);
-/// How long a peer's own connection, or a connection to a peer of release 0.4 or earlier, may be
-/// silent until it is closed.
+/// How long a peer's own connection may be silent until it is closed.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 /// How long a connection on the peer port may leave an answer unread until it is closed.
 const STALL_MAX: Duration = Duration::from_secs(10);

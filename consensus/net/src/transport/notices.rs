@@ -5,7 +5,6 @@
 //! receives anything. A connection that is merely slow is thus never silent.
 
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
@@ -42,8 +41,6 @@ pub(super) struct Notices<'a> {
     pub(super) quiet_limit: Duration,
     /// Notified repeatedly while the connection is overdue, but still open.
     pub(super) overdue: Notify,
-    /// Set by the writer when a full connection takes bytes again.
-    pub(super) has_drained: AtomicBool,
     /// The shortest round trip of a ping so far.
     pub(super) round_trip: Mutex<Option<Duration>>,
     /// Called with the ticket when the peer asks to be called back.
@@ -54,8 +51,6 @@ impl Notices<'_> {
     /// Reads until the connection fails or falls silent, and returns the reason.
     pub(super) async fn read(&self, mut reader: PeerReader) -> io::Error {
         let mut buffer = BytesMut::new();
-        // Releases up to 0.4 do not report progress.
-        let mut reports_progress = false;
         // The silence is counted in units, so that a pause of this process is only one of them.
         let mut silence = Duration::ZERO;
         loop {
@@ -65,25 +60,21 @@ impl Notices<'_> {
                 Ok(Err(error)) => return error,
                 Err(_) => silence += SILENCE_UNIT,
             }
-            // An older peer shows only by reading that the ping may still be on its way.
-            if !reports_progress && self.has_drained.swap(false, Ordering::Relaxed) {
-                silence = Duration::ZERO;
-            }
-            let limit = if reports_progress { self.quiet_limit } else { SILENCE_MAX };
+            let limit = self.quiet_limit;
             if silence >= limit {
                 return io::Error::other(format!("the peer was silent for {limit:?}"));
             }
             if silence >= OVERDUE_AFTER {
                 self.overdue.notify_one();
             }
-            if let Err(error) = self.decode(&mut buffer, &mut reports_progress) {
+            if let Err(error) = self.decode(&mut buffer) {
                 return error;
             }
         }
     }
 
     /// Removes all complete frames from `buffer`, and acts on them.
-    fn decode(&self, buffer: &mut BytesMut, reports_progress: &mut bool) -> io::Result<()> {
+    fn decode(&self, buffer: &mut BytesMut) -> io::Result<()> {
         while let Some((kind, payload)) =
             frame::decode(buffer, HELLO_BYTES_MAX).map_err(io::Error::other)?
         {
@@ -98,7 +89,8 @@ impl Notices<'_> {
                     let mut shortest = self.round_trip.lock();
                     *shortest = Some(shortest.map_or(trip, |shortest| shortest.min(trip)));
                 }
-                (Kind::Progress, _) => *reports_progress = true,
+                // Its arrival has ended the silence.
+                (Kind::Progress, _) => {}
                 (Kind::CallBack, Ok(ticket)) => (self.call_back)(ticket),
                 _ => {
                     let why = format!("unexpected {kind:?} on a send-only connection");

@@ -89,10 +89,7 @@ async fn write(notices: &Notices<'_>, writer: &PeerWriter, mut bytes: &[u8]) -> 
                 notices.link.numbers.sent_bytes.fetch_add(written as u64, Ordering::Relaxed);
                 bytes = &bytes[written..];
             }
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                writer.writable().await?;
-                notices.has_drained.store(true, Ordering::Relaxed);
-            }
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => writer.writable().await?,
             Err(error) => return Err(error),
         }
     }
@@ -112,9 +109,6 @@ async fn write_supplied(
         }
         notices.link.numbers.sent_bytes.fetch_add(written as u64, Ordering::Relaxed);
         bytes = &bytes[written..];
-        if !bytes.is_empty() {
-            notices.has_drained.store(true, Ordering::Relaxed);
-        }
     }
     stream.flush().await
 }

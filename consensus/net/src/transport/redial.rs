@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -212,7 +212,6 @@ impl Redialler {
             opened,
             quiet_limit: self.quiet_limit,
             overdue: Notify::new(),
-            has_drained: AtomicBool::new(false),
             round_trip: Mutex::default(),
             call_back: &call_back,
         };

@@ -17,7 +17,7 @@ use super::supplied::SuppliedStream;
 use crate::connect::PlainStream;
 
 /// How long data sent to a peer may stay unacknowledged, on Linux. The connection is then closed
-/// and dialled again. This also covers peers of releases that report no progress.
+/// and dialled again.
 #[cfg(target_os = "linux")]
 const UNACKNOWLEDGED_MAX: std::time::Duration = std::time::Duration::from_secs(5);
 

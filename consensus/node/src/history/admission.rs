@@ -127,12 +127,10 @@ impl HistoryGuard {
         out: &mut Effects,
     ) {
         let Some(credentials) = credentials else {
-            // An older release sends no credentials and no claims, so it has to be trusted.
+            // Its history cannot be compared, so its messages do not count.
             self.contacts.remove(&from);
-            self.unchecked.insert(from);
             return;
         };
-        self.unchecked.remove(&from);
         let known_process = self.contacts.get(&from).map(|known| known.credentials.process);
         if known_process == Some(credentials.process) {
             if let Some(theirs) = &credentials.exchanges {

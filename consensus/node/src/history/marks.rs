@@ -4,7 +4,7 @@
 //! A mark is a command with a random number. Two branches of a history get different marks, so
 //! members can tell them apart long after the entries have left the log.
 //!
-//! Older releases do not know the command, so the first mark waits until a read barrier has shown
+//! As every first command of a feature level, the first mark waits until a read barrier has shown
 //! that all members know it.
 
 use synod_core::{Coordinator, Level, NodeCommand, Order, Rng, Time};

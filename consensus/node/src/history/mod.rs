@@ -113,7 +113,7 @@ struct Announcement {
 
 /// The comparison of this member's history with its peers' histories.
 ///
-/// Invariant: no peer is in both `contacts` and `unchecked`. A peer in neither is not trusted.
+/// A peer that is not in `contacts` is not trusted.
 pub(crate) struct HistoryGuard {
     /// The content of the file `runs`.
     runs: Runs,
@@ -134,8 +134,6 @@ pub(crate) struct HistoryGuard {
     marker: Marker,
 
     contacts: BTreeMap<NodeId, Contact>,
-    /// Peers of older releases, which send no claims and have to be trusted.
-    unchecked: BTreeSet<NodeId>,
     exchanges: Exchanges,
     /// The sequence number of this member's last claim, to any peer.
     sequence: u64,
@@ -180,7 +178,6 @@ impl HistoryGuard {
             hold_back: HoldBack::default(),
             marker: Marker::new(process),
             contacts: BTreeMap::new(),
-            unchecked: BTreeSet::new(),
             exchanges: Exchanges::new(process),
             sequence: 0,
             announced: Announcement::default(),
@@ -356,11 +353,7 @@ impl HistoryGuard {
 
     /// The verdict that holds between this member and a peer.
     fn verdict(&self, peer: NodeId) -> ClaimVerdict {
-        match self.contacts.get(&peer) {
-            Some(contact) => contact.verdict(),
-            None if self.unchecked.contains(&peer) => ClaimVerdict::Accepted,
-            None => ClaimVerdict::Pending,
-        }
+        self.contacts.get(&peer).map_or(ClaimVerdict::Pending, Contact::verdict)
     }
 
     /// Whether this member takes part in the protocol, and is connected to a majority that does.

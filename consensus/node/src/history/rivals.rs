@@ -63,7 +63,7 @@ impl HistoryGuard {
         // Zero stands for a member without a name.
         let own_name =
             settings.attributes.as_ref().map_or(0, |own| name_digest(&settings.token, &own.name));
-        // An older release does not say which URL it dials, and a name alone may be a stranger's.
+        // Without the dialled URL, a name alone may be a stranger's.
         let may_be_stranger =
             caller.dialled == DialledUrl::Unstated && caller.to != view.me && replaced.is_none();
         if may_be_stranger || !caller.has_known(view.me, own_name) {

@@ -11,10 +11,9 @@
 //! | a new leader answers or revokes from a state that lacks grants and renewals | it first applies the log that it has inherited |
 //!
 //! Renewals are usually [shared](sharing) in memory, which needs no sync. They go through the log
-//! under PBFT, while a member is of an older release, and for a long lease whose remaining time is
-//! in the log. All renewals before a flush share one notice or command. Where a failover may lose
-//! committed entries anyway, the leader acknowledges a renewal alone, and its successor gives every
-//! lease its full TTL.
+//! under PBFT, and for a long lease whose remaining time is in the log. All renewals before a flush
+//! share one notice or command. Where a failover may lose committed entries anyway, the leader
+//! acknowledges a renewal alone, and its successor gives every lease its full TTL.
 //!
 //! The [timers] themselves are in the state machine.
 
@@ -27,7 +26,7 @@ pub(crate) mod timers;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_core::{Level, Renewal, Time, mutant};
+use synod_core::{Renewal, Time, mutant};
 
 use self::sharing::Sharing;
 use self::timers::TimerRole;
@@ -89,8 +88,6 @@ pub(crate) struct Leases {
     /// The last term with a known leader. That leader was last known at `leader_known_at`.
     leader_term: u64,
     leader_known_at: Time,
-    /// Whether, at the last status, a leader could acknowledge renewals that only it knows.
-    had_private_renewals: bool,
     /// The last index of the log when this member became leader. `None` on a follower, and once a
     /// read barrier has shown that all decisions of earlier leaders are applied.
     inherited: Option<u64>,
@@ -101,13 +98,9 @@ impl Leases {
     /// [`Leases::on_status`].
     pub(crate) fn timer_role(&mut self, view: &View) -> TimerRole {
         let timeout = view.settings.election_timeout;
-        let has_private_renewals =
-            view.replica.may_lose_decisions() || view.roster.member_below(Level::BEATS).is_some();
-        let had_private_renewals =
-            std::mem::replace(&mut self.had_private_renewals, has_private_renewals);
-        let mut may_lack_renewals = has_private_renewals || had_private_renewals;
+        let mut may_lack_renewals = view.replica.may_lose_decisions();
         if view.status.leader.is_some() && view.status.term > self.leader_term {
-            // A leader that this member has missed may be of an older release. And after a long
+            // A leader that this member has missed may have renewed any lease. And after a long
             // outage clients need time to reconnect, so every lease gets its full TTL.
             let has_missed_term = view.status.term > self.leader_term + 1;
             let was_long_outage = view.now.since(self.leader_known_at) > timeout * 2;
@@ -168,8 +161,7 @@ impl Leases {
         out: &mut Effects,
     ) {
         // Where this is false, successors assume that all leases were renewed; see `timer_role`.
-        let needs_quorum =
-            view.settings.level >= Level::BEATS && !view.replica.may_lose_decisions();
+        let needs_quorum = !view.replica.may_lose_decisions();
         mutant!(RenewsWithoutLog => let needs_quorum = false);
         // A checkpoint has put a shorter remaining time into the log, and only a command resets it.
         let needs_command = renewal.has_checkpoint;
@@ -180,7 +172,7 @@ impl Leases {
             out.push(Effect::Respond(request.origin, renewed(renewal.ttl)));
             return;
         }
-        if !needs_command && sharing::is_possible(view) {
+        if !needs_command && sharing::uses_notices(view) {
             self.sharing.queue(request);
         } else {
             self.unlogged.push(request);

@@ -15,7 +15,7 @@ pub struct NoticeId {
     pub(super) number: u64,
 }
 
-/// A message about renewals; only for peers of [`Level::RENEWALS`](synod_core::Level::RENEWALS).
+/// A message about renewals.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaseMessage {
     /// The leader has renewed these leases since the previous notice.

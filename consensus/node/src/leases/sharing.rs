@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use synod_core::{Level, NodeId, Time, mutant};
+use synod_core::{NodeId, Time, mutant};
 
 use super::notice::{LeaseMessage, NoticeId};
 use super::timers::TimerChange;
@@ -69,21 +69,14 @@ struct Survey {
 
 /// Whether this member sends and reads notices. Under PBFT they would save nothing, because a read
 /// barrier needs the log anyway.
-fn uses_notices(view: &View) -> bool {
-    view.protocol.peers_are_honest
-        && view.settings.level >= Level::RENEWALS
-        && !view.replica.may_lose_decisions()
+pub(super) fn uses_notices(view: &View) -> bool {
+    view.protocol.peers_are_honest && !view.replica.may_lose_decisions()
 }
 
-/// Whether a notice is enough for a renewal. A successor of an older release would rely on the log.
-pub(super) fn is_possible(view: &View) -> bool {
-    uses_notices(view) && view.roster.member_below(Level::RENEWALS).is_none()
-}
-
-/// Sends a message to all other members whose release can decode it.
+/// Sends a message to all other members that this member has met.
 fn broadcast(view: &View, message: &LeaseMessage, out: &mut Effects) {
     for id in view.roster.latest().all() {
-        if id != view.me && view.roster.level_of(id) >= Some(Level::RENEWALS) {
+        if id != view.me && view.roster.has_met(id) {
             out.push(Effect::SendLeaseMessage(id, message.clone()));
         }
     }

@@ -30,7 +30,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_core::{Coordinator, Hint, Index, Level, NodeId, Time, mutant};
+use synod_core::{Coordinator, Hint, Index, NodeId, Time, mutant};
 
 use self::election::EarlyElection;
 use self::peer::PeerHealth;
@@ -314,7 +314,7 @@ impl Liveness {
         } else if beat.has_same_view(&self.own_beat) {
             return;
         }
-        for id in self.peers.keys().filter(|id| view.roster.level_of(**id) >= Some(Level::BEATS)) {
+        for id in self.peers.keys().filter(|id| view.roster.has_met(**id)) {
             out.push(Effect::SendBeat(*id, beat.clone()));
         }
         self.own_beat = beat;

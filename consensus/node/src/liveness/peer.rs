@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use synod_core::{Hint, Level, NodeId, Time, mutant};
+use synod_core::{Hint, NodeId, Time};
 
 use super::detector::Detector;
 use crate::effects::{Effect, Effects};
-use crate::mutants::Mutant;
 use crate::view::View;
 use crate::{Beat, LinkEvent, Report, Settings};
 
@@ -49,8 +48,6 @@ enum ExpectedSignal {
     Connection,
     /// The peer sends beats, so the detector's timeout applies.
     Beats,
-    /// The peer's release sends no beats, so its silence means nothing.
-    Nothing,
 }
 
 impl PeerHealth {
@@ -98,15 +95,14 @@ impl PeerHealth {
     /// The connection has opened, or an attempt to open it has failed.
     pub(super) fn on_link(&mut self, now: Time, event: LinkEvent) {
         self.detector.on_reconnect();
-        let LinkEvent::Up(level) = event else {
+        let LinkEvent::Up(_) = event else {
             self.is_closed = true;
             return;
         };
         self.is_closed = false;
         self.is_silent = false;
         self.heard_at = now;
-        self.expects =
-            if level >= Level::BEATS { ExpectedSignal::Beats } else { ExpectedSignal::Nothing };
+        self.expects = ExpectedSignal::Beats;
     }
 
     /// Leaves the time for which this member was paused out of the peer's silence.
@@ -117,11 +113,6 @@ impl PeerHealth {
 
     /// Notices the beginning or the end of an outage, and notifies the protocol.
     pub(super) fn judge(&mut self, view: &View, out: &mut Effects) {
-        // The host drops the connection to a barred peer without an event, and its release may
-        // send no beats.
-        let is_barred = view.roster.bars(self.id);
-        mutant!(BarredCountsAsAlive => let is_barred = false);
-        self.is_closed |= is_barred;
         self.is_silent |= self.silent_at(view.settings).is_some_and(|at| at <= view.now);
 
         let was_reachable = self.reachable_since.is_some();
@@ -206,7 +197,6 @@ impl PeerHealth {
         let timeout = match self.expects {
             ExpectedSignal::Connection => settings.request_timeout,
             ExpectedSignal::Beats => self.detector.timeout(settings),
-            ExpectedSignal::Nothing => return None,
         };
         Some(self.heard_at + timeout)
     }

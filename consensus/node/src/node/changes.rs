@@ -12,8 +12,8 @@
 use std::collections::VecDeque;
 
 use synod_core::{
-    Change, Coordinator, Level, Managed as _, MemberAttributes, Members, NodeCommand, NodeId,
-    Order, Refusal, Time, mutant,
+    Change, Coordinator, Managed as _, MemberAttributes, Members, NodeCommand, NodeId, Order,
+    Refusal, Time, mutant,
 };
 
 use super::Node;
@@ -24,8 +24,7 @@ use crate::mutants::Mutant;
 use crate::vacancy::Vacancy;
 use crate::waiters::Writer;
 use crate::{
-    Application, Decline, Edit, Failure, Guard, Host, MemberChange, MemberReply, MemberRequest,
-    Settings,
+    Application, Decline, Edit, Failure, Guard, Host, MemberChange, MemberReply, Settings,
 };
 
 /// Waiting membership changes; further ones are refused.
@@ -71,8 +70,6 @@ enum Stage {
     New,
     /// The change waits for the command with this number.
     Committing(u64),
-    /// The change waits for the response of a leader of an older release.
-    Forwarded,
     /// The last command is applied, and the change can be checked.
     Ready,
 }
@@ -131,12 +128,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         if !self.protocol.changes_members {
             return Err(Decline::Unsupported);
         }
-        let coordinator_level = self.status().coordinator.and_then(|id| self.roster.level_of(id));
         match change.edit {
-            // An older coordinator would ignore the request, and the client would get a timeout.
-            Edit::Demote(_) if coordinator_level.is_some_and(|level| level < Level::DEMOTIONS) => {
-                return Err(Decline::Unsupported);
-            }
             // This member may not know the learner yet, so the coordinator decides.
             Edit::Promote(id) if !self.roster.in_force().learners.contains(&id) => return Ok(()),
             Edit::Promote(id) if !self.roster.has_started(id) => return Err(Decline::NotReady),
@@ -189,14 +181,6 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         }
     }
 
-    /// A leader of an older release has answered the first change, or the request has failed.
-    pub(super) fn on_forwarded_change(&mut self, outcome: Result<MemberReply, Failure>) {
-        let forwarded = self.changes.queue.pop_front_if(|first| first.stage == Stage::Forwarded);
-        if let Some(first) = forwarded {
-            self.end_change(&first, outcome.unwrap_or(MemberReply::Declined(Decline::Busy)));
-        }
-    }
-
     /// Answers a change. The next change, and a removed member's tombstone, may follow at once.
     fn end_change(&mut self, ended: &QueuedChange, reply: MemberReply) {
         tracing::info!(change = ?ended.change.edit, ?reply, "membership change finished");
@@ -214,9 +198,6 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         first: &mut QueuedChange,
         declined: Option<Refusal>,
     ) -> Result<Progress, Decline> {
-        if first.stage == Stage::Forwarded {
-            return Ok(Progress::Waiting);
-        }
         if first.is_tried {
             // During a leadership transfer, the absence of a refusal proves nothing, because
             // `settle_handover` takes the protocol's refusals first.
@@ -225,9 +206,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
                 return Ok(Progress::Ended(MemberReply::Changed));
             }
         }
-        let is_for_older_leader =
-            matches!(first.origin, Origin::Here(_)) && self.change_handler() == Some(self.id());
-        if self.lacks_leadership() && !is_for_older_leader {
+        if self.lacks_leadership() {
             return Ok(Progress::Ended(MemberReply::NotLeader));
         }
         if first.is_tried
@@ -303,9 +282,6 @@ impl<M: Application, H: Host<M>> Node<M, H> {
     /// Checks the change, and then commits its address or passes it to the protocol.
     fn check_and_step(&mut self, now: Time, first: &mut QueuedChange) -> Result<Progress, Decline> {
         assert!(self.is_settled(), "a change is checked against the result of all earlier ones");
-        if matches!(first.origin, Origin::OlderPeer(..)) {
-            self.complete_older(&mut first.change.edit)?;
-        }
         let outcome = check(&self.roster, &first.change);
         mutant!(ChecksChangesEarly => let outcome = Ok(CheckOutcome::Allowed));
         if outcome? == CheckOutcome::Done {
@@ -342,13 +318,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         let Some(change) = first.change.edit.change() else {
             return Ok(Progress::Ended(MemberReply::Changed));
         };
-        if self.lacks_leadership() {
-            // This member has made the checks for a leader of an older release.
-            let request = MemberRequest::Reconfigure(change, first.change.guard);
-            let number = self.outside.waiters.add_request(now, request, None);
-            first.stage = Stage::Forwarded;
-            self.route(now, number);
-        } else if self.witness_allows(now, change)? {
+        if self.witness_allows(now, change)? {
             self.replica.reconfigure(now, vec![change]);
             first.is_tried = true;
             self.is_flush_due = true;
@@ -366,10 +336,6 @@ impl<M: Application, H: Host<M>> Node<M, H> {
 
     /// Takes the next step that must precede the demotion of `id`. Returns true if none is left.
     fn prepare_demotion(&mut self, now: Time, id: NodeId) -> Result<bool, Decline> {
-        // A leader of an older release would take the request for an addition.
-        if self.lacks_leadership() {
-            return Err(Decline::Unsupported);
-        }
         if id != self.id() || self.protocol.coordinator != Coordinator::Leader {
             return Ok(true);
         }
@@ -398,18 +364,6 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             return None;
         }
         Some(NodeCommand::Publish(*id, MemberAttributes { peer_urls: peer_urls.clone(), ..stored }))
-    }
-
-    /// Fills in what the request of an older peer lacks. Such a peer publishes the address itself,
-    /// and sends the same request for a new voter and for a promotion.
-    fn complete_older(&self, edit: &mut Edit) -> Result<(), Decline> {
-        let Edit::Add { id, peer_urls, is_learner } = edit else { return Ok(()) };
-        if !*is_learner && self.roster.in_force().learners.contains(id) {
-            *edit = Edit::Promote(*id);
-            return Ok(());
-        }
-        *peer_urls = self.roster.attributes(*id).ok_or(Decline::NoMember)?.peer_urls.clone();
-        Ok(())
     }
 
     /// Refuses to promote a learner that lags, because commits might have to wait for it. Returns

@@ -218,8 +218,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             Envelope::Beat(beat) => {
                 self.drive(now, |parts, view, out| parts.liveness.on_beat(view, from, beat, out));
             }
-            Envelope::Witness(note) => self.on_witness_note(now, from, *note, Default::default()),
-            Envelope::WitnessProof(note, proof) => self.on_witness_note(now, from, *note, proof),
+            Envelope::Witness(note, proof) => self.on_witness_note(now, from, *note, proof),
             Envelope::Packet(packet) => {
                 if matches!(packet, Packet::Repair(_)) {
                     self.prepare_for_repair_message(now);
@@ -347,7 +346,6 @@ impl<M: Application, H: Host<M>> Node<M, H> {
     fn on_completion(&mut self, now: Time, completion: Completion) {
         match completion {
             Completion::ChangeStep(number, outcome) => self.changes.on_step(number, outcome),
-            Completion::ChangeForwarded(outcome) => self.on_forwarded_change(outcome),
             Completion::Publish(outcome) => self.on_published(now, outcome),
             Completion::Renewals(number, outcome) => self.drive(now, |parts, view, out| {
                 parts.leases.on_command_ended(view, number, outcome.is_ok(), out);

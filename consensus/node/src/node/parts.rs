@@ -96,9 +96,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             Effect::SendLeaseMessage(to, message) => {
                 host.post(to, Envelope::Lease(Box::new(message)))
             }
-            Effect::SendWitnessNote(to, note, None) => host.post(to, Envelope::Witness(note)),
-            Effect::SendWitnessNote(to, note, Some(proof)) => {
-                host.post(to, Envelope::WitnessProof(note, proof))
+            Effect::SendWitnessNote(to, note, proof) => {
+                host.post(to, Envelope::Witness(note, proof))
             }
             Effect::AskWitness(request) => host.ask_witness(*request),
             Effect::StoreConsent(random) => {

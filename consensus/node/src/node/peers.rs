@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use synod_core::{Level, Managed as _, MemberAttributes, Members, NodeCommand, NodeId, Time};
+use synod_core::{Managed as _, MemberAttributes, Members, NodeCommand, NodeId, Time};
 use synod_replica::Opening;
 
 use super::Node;
@@ -104,9 +104,6 @@ impl<M: Application, H: Host<M>> Node<M, H> {
     pub(super) fn update_peers(&mut self, now: Time) {
         let Some((peers, barred)) = self.roster.update(now, self.context()) else { return };
         self.replica.set_repair_peers(peers.addresses.keys().copied());
-        let both_compress = |level: Level| level.min(self.settings.level) >= Level::HISTORIES;
-        let compressing = peers.levels.iter().filter(|(_, level)| both_compress(**level));
-        self.replica.compress_for(compressing.map(|(id, _)| *id));
         self.outside.host.set_peers(peers, barred);
     }
 

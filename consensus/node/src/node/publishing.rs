@@ -72,8 +72,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             self.on_published(now, outcome);
             return;
         }
-        // A leader of an older release reads no reports of progress. But it promotes only a learner
-        // that has published, so a new member waits for its state machine here.
+        // A leader may read no reports of progress. But it promotes only a learner that has
+        // published, so a new member waits for its state machine here.
         if self.machines.is_installing() && !self.roster.has_started(me) {
             self.publication.stage = Stage::Due(now + self.settings.heartbeat);
             return;

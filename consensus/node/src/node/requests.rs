@@ -4,14 +4,12 @@
 //! Requests are idempotent: one without a response is sent again, at once if the coordinator
 //! changes.
 
-use synod_core::{Command, CommandId, Coordinator, Level, NodeId, ReadId, Time};
+use synod_core::{Command, CommandId, Coordinator, NodeId, ReadId, Time};
 
 use super::Node;
 use crate::effects::Origin;
 use crate::waiters::{BarrierPurpose, Reader, WaitId};
-use crate::{
-    Application, Decline, Envelope, Host, MemberChange, MemberReply, MemberRequest, manages_members,
-};
+use crate::{Application, Decline, Envelope, Host, MemberReply, MemberRequest, manages_members};
 
 impl<M: Application, H: Host<M>> Node<M, H> {
     /// Sends a client's request to the coordinator, which may be this member.
@@ -30,11 +28,11 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             MemberRequest::Renew(_) | MemberRequest::TimeLeft(_) => {
                 // The request is sent only after a read barrier. Otherwise it could go to a leader
                 // that was deposed without knowing it, and whose successor lets the lease expire.
-                let number = self.outside.waiters.add_request(now, request, Some(requester));
+                let number = self.outside.waiters.add_request(now, request, requester);
                 self.readers.push(Reader::Own(BarrierPurpose::Request(number)));
             }
-            MemberRequest::Change(_) | MemberRequest::Reconfigure(..) => {
-                let number = self.outside.waiters.add_request(now, request, Some(requester));
+            MemberRequest::Change(_) => {
+                let number = self.outside.waiters.add_request(now, request, requester);
                 self.route(now, number);
             }
         }
@@ -61,11 +59,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
     /// Sends the request with this number to the member that handles it.
     pub(super) fn route(&mut self, now: Time, number: u64) {
         let Some(request) = self.outside.waiters.request(number).cloned() else { return };
-        let handler = match request {
-            MemberRequest::Change(_) => self.change_handler(),
-            _ => self.status().coordinator,
-        };
-        let Some(handler) = handler else {
+        let Some(handler) = self.status().coordinator else {
             self.outside.waiters.park(WaitId::Request(number));
             return;
         };
@@ -79,18 +73,6 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             self.outside.waiters.note_sent(now, number);
             self.outside.host.post(handler, Envelope::Request(number, request));
         }
-    }
-
-    /// The member that checks and orders membership changes: the coordinator, or this member if the
-    /// coordinator's release is too old for that. `None` while the coordinator or its release is
-    /// unknown.
-    pub(super) fn change_handler(&self) -> Option<NodeId> {
-        let coordinator = self.status().coordinator?;
-        if coordinator == self.id() {
-            return Some(coordinator);
-        }
-        let level = self.roster.level_of(coordinator)?;
-        Some(if level < Level::USERS { self.id() } else { coordinator })
     }
 
     /// Processes a peer's request.
@@ -121,15 +103,6 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             MemberRequest::Join(_) | MemberRequest::Scale(_) => {
                 self.respond(origin, MemberReply::Declined(Decline::Unsupported));
             }
-            MemberRequest::Reconfigure(change, guard) => {
-                if let Origin::Peer(peer, number) = origin {
-                    let change = MemberChange::published(change, guard);
-                    self.queue_change(now, change, Origin::OlderPeer(peer, number));
-                } else {
-                    // This member's own request was meant for an older leader, which is gone.
-                    self.respond(origin, MemberReply::NotLeader);
-                }
-            }
         }
     }
 
@@ -139,19 +112,16 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             Origin::Here(number) => self.on_reply(number, reply),
             Origin::Leader => {}
             Origin::Peer(to, number) => self.outside.host.post(to, Envelope::Reply(number, reply)),
-            Origin::OlderPeer(to, number) => {
-                self.outside.host.post(to, Envelope::Reply(number, reply.for_older()));
-            }
         }
     }
 
     /// Ends a request with the coordinator's response, or schedules a retry.
     pub(super) fn on_reply(&mut self, number: u64, reply: MemberReply) {
         let waiters = &mut self.outside.waiters;
-        let Some(request) = waiters.request(number) else { return };
-        // A change for an older leader must be checked again before it is sent again.
-        let may_be_resent = !matches!(request, MemberRequest::Reconfigure(..));
-        if reply == MemberReply::NotLeader && may_be_resent {
+        if waiters.request(number).is_none() {
+            return;
+        }
+        if reply == MemberReply::NotLeader {
             waiters.park(WaitId::Request(number));
         } else {
             waiters.end_request(number, Ok(reply), &mut self.outside.host);

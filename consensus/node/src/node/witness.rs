@@ -1,6 +1,6 @@
 //! Drives the [witness](crate::witness), and keeps membership changes and repairs within its rules.
 
-use synod_core::{Change, Command, Level, Managed as _, NodeCommand, NodeId, Time};
+use synod_core::{Change, Command, Managed as _, NodeCommand, NodeId, Time};
 
 use super::Node;
 use crate::witness::WitnessClient;
@@ -47,8 +47,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
     pub(super) fn witness_allows(&mut self, now: Time, change: Change) -> Result<bool, Decline> {
         self.drive(now, |parts, view, _| {
             let pair = view.replica.pair_status();
-            if view.settings.level < Level::WITNESS
-                || view.replica.registration().is_none()
+            if view.replica.registration().is_none()
                 || WitnessRules::allows_change(view.roster.latest(), pair, change)
             {
                 return Ok(true);

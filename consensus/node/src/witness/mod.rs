@@ -34,7 +34,7 @@ pub(crate) mod status;
 mod tests;
 mod timing;
 
-use synod_core::{Grant, Level, NodeCommand, NodeId, PairStatus, Rng, Time, mutant};
+use synod_core::{Grant, NodeCommand, NodeId, PairStatus, Rng, Time, mutant};
 
 use self::carrier::{WitnessAnswer, WitnessPurpose};
 use self::channel::Channel;
@@ -99,12 +99,6 @@ impl Default for WitnessClient {
     }
 }
 
-/// Whether both members renew the object, and can test its successor while they use it. Release 0.4
-/// does neither.
-fn exchanges_proofs(view: &View, peer: NodeId) -> bool {
-    view.roster.level_of(peer).min(Some(view.settings.level)) >= Some(Level::WITNESS_PROOFS)
-}
-
 /// What one check reads.
 struct Surroundings<'a> {
     view: &'a View<'a>,
@@ -123,7 +117,7 @@ impl WitnessClient {
         let is_needed = view.settings.witness.is_some()
             || self.registered.is_some()
             || view.roster.attributes(WITNESS_KEY).is_some();
-        (is_needed && view.settings.level >= Level::WITNESS).then_some(self.check_at)
+        is_needed.then_some(self.check_at)
     }
 
     pub(crate) fn check_soon(&mut self) {
@@ -150,7 +144,7 @@ impl WitnessClient {
         if let Some(registered) = &mut self.registered
             && note.registration == Some(registered.registration.id)
         {
-            registered.on_note(view, from, &note, proof);
+            registered.on_note(from, &note, proof);
         }
         self.peer_note = note;
         self.peer_proof = proof;
@@ -265,9 +259,6 @@ impl WitnessClient {
             return Err(WitnessObstacle::Unread);
         }
         let pair = pair.ok_or(WitnessObstacle::NotAPair)?;
-        if view.roster.level_of(pair.peer).is_some_and(|level| level < Level::WITNESS) {
-            return Err(WitnessObstacle::OlderPeer);
-        }
         let Some(Registered { registration, rules, .. }) = &self.registered else {
             return Err(self.setup_obstacle());
         };
@@ -296,8 +287,7 @@ impl WitnessClient {
     fn set_up(&mut self, around: &Surroundings, pair: Option<PairStatus>, out: &mut Effects) {
         let Surroundings { view, history, .. } = around;
         let (Some(pair), Some(location)) = (pair, &view.settings.witness) else { return };
-        let is_peer_older = view.roster.level_of(pair.peer) < Some(Level::WITNESS);
-        if is_peer_older || !history.is_in_good_standing(view) {
+        if !view.roster.has_met(pair.peer) || !history.is_in_good_standing(view) {
             return;
         }
         let own_run = history.own_record();

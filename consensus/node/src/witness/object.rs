@@ -10,8 +10,7 @@ use crate::runs::{PeerRecord, PromisedPosition, RunId};
 
 /// The first bytes of an object, with the version of its format.
 const MAGIC: &[u8] = b"synod witness 1\n";
-/// The key under which each stamp is stored among the runs. Release 0.4 rejects an object with
-/// further fields, but keeps the runs of members that it does not know.
+/// The key under which each stamp is stored among the runs. No member has this ID.
 const STAMP_KEY: NodeId = NodeId(u64::from_be_bytes(*b"written."));
 
 /// The object. It holds none of the cluster's data.
@@ -128,7 +127,7 @@ mod tests {
         }
     }
 
-    /// A stamp is stored as a run, so the format is still that of release 0.4.
+    /// A stamp is stored as a run, so the format has no field for it.
     #[test]
     fn stamps_are_stored_as_runs() {
         let mut object = WitnessObject::new(7, 3, Claimants::Both);

@@ -1,7 +1,7 @@
 //! The file `witness` of a data directory, which names the registered object.
 //!
 //! A forced start must ask the witness before it has replayed the log that has the registration.
-//! The file has the frame of the [run files](crate::run_files). Older releases ignore it.
+//! The file has the frame of the [run files](crate::run_files).
 
 use bytes::Bytes;
 use synod_core::{NodeId, wire_struct};

@@ -2,6 +2,7 @@
 
 use synod_core::{Grant, NodeId, PairStatus, Time};
 
+use super::Surroundings;
 use super::carrier::{WitnessAnswer, WitnessOperation};
 use super::channel::Channel;
 use super::holder::HolderWatch;
@@ -10,7 +11,6 @@ use super::renewals::{Renewals, unit};
 use super::rules::{Sighting, WitnessRules};
 use super::status::{ProofNote, WitnessFault, WitnessNote};
 use super::timing::PeerWatch;
-use super::{Surroundings, exchanges_proofs};
 use crate::effects::Effects;
 use crate::view::View;
 
@@ -77,17 +77,9 @@ impl Registered {
     }
 
     /// Processes the peer's note about this registration.
-    pub(super) fn on_note(
-        &mut self,
-        view: &View,
-        from: NodeId,
-        note: &WitnessNote,
-        proof: ProofNote,
-    ) {
+    pub(super) fn on_note(&mut self, from: NodeId, note: &WitnessNote, proof: ProofNote) {
         self.rules.on_report(Sighting { counter: note.counter, stamp: proof.stamp, member: from });
-        let is_behind = note.is_ready && note.counter < self.rules.stamp_of(view.me);
-        let is_older = !exchanges_proofs(view, from);
-        if proof.knows_copy || (is_older && self.renewals.on_older_note(is_behind)) {
+        if proof.knows_copy {
             self.rules.on_copy();
         }
     }

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use synod_core::{Level, PairStatus, Time, mutant};
+use synod_core::{PairStatus, Time, mutant};
 
 use crate::mutants::Mutant;
 use crate::view::View;
@@ -37,8 +37,6 @@ pub(super) struct Renewals {
     written_at: Option<Time>,
     /// The peer's newest stamp, and when this member first saw it.
     peer_stamp: Option<(u64, Time)>,
-    /// The notes in a row in which a peer of release 0.4 was ready, and lacked this member's write.
-    notes_behind: u32,
 }
 
 impl Renewals {
@@ -62,14 +60,6 @@ impl Renewals {
         }
     }
 
-    /// Counts a note of a peer of release 0.4, and returns whether that peer uses a copy. It writes
-    /// no stamps, but it reads at once when it hears of a write, and sends two notes in an election
-    /// timeout.
-    pub(super) fn on_older_note(&mut self, is_ready_without_write: bool) -> bool {
-        self.notes_behind = if is_ready_without_write { self.notes_behind + 1 } else { 0 };
-        self.notes_behind > PAIR_UNITS
-    }
-
     /// Whether the pause after failed writes is over. A collision is repeated at once.
     pub(super) fn may_write(&self, view: &View) -> bool {
         let (_, sent_at) = self.last_sent;
@@ -81,7 +71,7 @@ impl Renewals {
         mutant!(WitnessHolderIsSilent => if pair.has_grant { return false });
         let interval = unit(view) * if pair.has_grant { HOLDER_UNITS } else { PAIR_UNITS };
         let is_recent = self.written_at.is_some_and(|at| view.now.since(at) < interval);
-        view.settings.level >= Level::WITNESS_PROOFS && (!is_recent || self.attempts > 0)
+        !is_recent || self.attempts > 0
     }
 
     /// Whether writes keep failing. Each has followed a successful read.

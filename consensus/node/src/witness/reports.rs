@@ -8,7 +8,7 @@ use super::registered::Registered;
 use super::status::{
     ProofNote, WitnessFault, WitnessNote, WitnessObstacle, WitnessState, WitnessStatus,
 };
-use super::{Surroundings, WitnessClient, exchanges_proofs};
+use super::{Surroundings, WitnessClient};
 use crate::Report;
 use crate::effects::{Effect, Effects};
 use crate::mutants::Mutant;
@@ -86,11 +86,11 @@ impl WitnessClient {
         registered: &Registered,
         usable: Result<PairStatus, WitnessObstacle>,
     ) -> Plan {
-        let pair = match usable {
-            Ok(pair) => pair,
-            Err(WitnessObstacle::Invalid | WitnessObstacle::OlderPeer) => return Plan::Retire,
+        match usable {
+            Ok(_) => {}
+            Err(WitnessObstacle::Invalid) => return Plan::Retire,
             Err(_) => return Plan::Keep,
-        };
+        }
         let fault = registered.fault();
         if matches!(fault, Some(WitnessFault::Copied | WitnessFault::Closed)) {
             return Plan::Retire;
@@ -104,7 +104,7 @@ impl WitnessClient {
             return Plan::Keep;
         }
         // A missing object may return, and a new location may be mistyped.
-        let can_test_first = view.settings.witness.is_some() && exchanges_proofs(view, pair.peer);
+        let can_test_first = view.settings.witness.is_some();
         mutant!(WitnessRetiresUntested => let can_test_first = false);
         if can_test_first { Plan::Replace } else { Plan::Retire }
     }
@@ -151,11 +151,10 @@ impl WitnessClient {
         out: &mut Effects,
     ) {
         if let Some(peer) = peer
-            && view.roster.level_of(peer) >= Some(Level::WITNESS)
+            && view.roster.has_met(peer)
             && (note != self.own_note || proof != self.own_proof || view.now >= self.note_at)
         {
             self.note_at = view.now + view.settings.election_timeout / 2;
-            let proof = exchanges_proofs(view, peer).then_some(proof);
             out.push(Effect::SendWitnessNote(peer, Box::new(note.clone()), proof));
         }
         self.own_note = note;
@@ -193,7 +192,7 @@ impl WitnessClient {
         WitnessStatus {
             state,
             is_reachable,
-            can_lose_member: self.own_note.is_ready && is_peer_ready && self.is_proved(view, peer),
+            can_lose_member: self.own_note.is_ready && is_peer_ready && self.is_proved(),
             decides_alone: false,
             delays_stop: delays_stop && reaches_peer,
             fault: match &self.registered {
@@ -218,20 +217,15 @@ impl WitnessClient {
         peer.is_ready && is_current && !is_ending
     }
 
-    fn is_proved(&self, view: &View, peer: NodeId) -> bool {
-        let Some(Registered { renewals, .. }) = &self.registered else { return false };
-        if exchanges_proofs(view, peer) {
-            return self.own_proof.is_proved && self.peer_proof.is_proved;
-        }
-        // A peer of release 0.4 does not renew, but its counter shows what it has seen.
-        renewals.has_written_lately(view) && self.peer_note.counter >= self.own_proof.stamp
+    fn is_proved(&self) -> bool {
+        self.registered.is_some() && self.own_proof.is_proved && self.peer_proof.is_proved
     }
 
     fn holder_activity(&self, view: &View, holder: NodeId) -> HolderActivity {
+        // A refused holder below the floor does not renew the object, and must not pass for dead.
+        let renews = view.roster.level_of(holder) >= Some(Level::FLOOR);
         match &self.registered {
-            Some(registered) if exchanges_proofs(view, holder) => {
-                registered.holder.activity(view.now)
-            }
+            Some(registered) if renews => registered.holder.activity(view.now),
             _ => HolderActivity::Unknown,
         }
     }

@@ -57,9 +57,6 @@ pub enum WitnessObstacle {
     /// The cluster has fewer or more than two voters, or this member is a learner.
     #[error("this member is not one of exactly two voters")]
     NotAPair,
-    /// The peer does not know the rules.
-    #[error("the other member runs a release without witnesses: upgrade it")]
-    OlderPeer,
     /// The peer names no witness.
     #[error("the other member is down, or has no witness configured")]
     PeerUnconfigured,
@@ -123,7 +120,7 @@ pub struct WitnessNote {
     pub(super) rejects: bool,
 }
 
-/// The part of a note that release 0.4 does not know.
+/// The part of a note that shows whether both members write to the same object.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProofNote {
     /// The sender's stamp in the object.

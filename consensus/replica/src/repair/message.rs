@@ -78,9 +78,8 @@ wire_enum!(RepairMessage {
 });
 wire_struct!(Electorate { decided, in_force, proposed });
 
-/// The value of `peer_life` on the wire that marks an older copy. Release 0.3 could not decode
-/// another field. It sends zero in every incomplete inventory, and ignores a number as small as
-/// this one.
+/// The value of `peer_life` on the wire that marks an older copy. Other incomplete inventories
+/// have zero there.
 const OLDER_COPY_MARK: u64 = 1;
 
 impl Wire for Inventory {

@@ -543,7 +543,7 @@ impl Repair {
         if silent.is_empty() {
             format!("no member has an intact copy of {lost}; {LAST_RESORT}")
         } else {
-            format!("missing: {lost}; no answer from {silent} (down, or of an older release)")
+            format!("missing: {lost}; no answer from {silent}")
         }
     }
 

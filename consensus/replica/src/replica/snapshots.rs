@@ -239,11 +239,6 @@ impl<M: Machine> Replica<M> {
         }
     }
 
-    /// Sets the peers whose releases can decode compressed chunks.
-    pub fn compress_for(&mut self, peers: impl Iterator<Item = NodeId>) {
-        self.snapshots.transfers.compressed_for = peers.collect();
-    }
-
     /// Sets how much room the machine's own files have: see [`Replica::is_saturated`].
     pub fn set_room(&mut self, room: synod_core::space::Room) {
         self.unsynced.is_overflowing = room == synod_core::space::Room::Overflowing;

@@ -49,7 +49,6 @@ pub(super) const NOTES: &[Phrase] = &[
     ("Remove(<member>)", "remove <member>"),
     ("Renew(<lease>)", "renew lease <lease>"),
     ("Lives { remaining: <time>, <_> }", "the lease has <time:duration> left"),
-    ("Reconfigure(<change>, <_>)", "<change:phrase>"),
     ("AddVoter(<member>)", "add <member> as a voter"),
     ("AddLearner(<member>)", "add <member> as a learner"),
     ("Invalid(\"<reason>\")", "<reason>"),

@@ -8,9 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_core::{Config, Level, MemberAttributes, Members, NodeId, Time};
-use synod_node::{
-    Detection, DirectoryState, Exclusion, RunError, Settings, StartedRun, first_command_number,
-};
+use synod_node::{DirectoryState, Exclusion, RunError, Settings, StartedRun, first_command_number};
 use synod_replica::{CompactionPolicy, Halt, Limits, TransferLimits};
 
 use super::node::{End, Health, Member, Process};
@@ -56,7 +54,7 @@ impl<S: Subject> World<S> {
         Settings {
             request_timeout: plan.patience.max(plan.answer * 4),
             waits_for_leader: plan.waits_for_leader,
-            detection: if node.level < Level::BEATS { Detection::Off } else { plan.detection },
+            detection: plan.detection,
             leader_priority: u64::from(plan.preferred.contains(&id)),
             promotes_learners: plan.is_automatic && plan.faults.has(FaultKind::Members),
             scales: plan.is_automatic && !plan.replaces_wiped(),
@@ -153,7 +151,7 @@ impl<S: Subject> World<S> {
             return;
         }
 
-        if self.compares_histories && node.level >= Level::HISTORIES {
+        if self.compares_histories {
             settings.run =
                 match StartedRun::begin(&node.disk, state, &found.recovered.condition, seed) {
                     Ok(run) => Some(run),
@@ -229,7 +227,7 @@ impl<S: Subject> World<S> {
         let records = found.recovered.records.len();
         let from = found.recovered.snapshot.as_ref().map(|snapshot| snapshot.at);
         let known = found.recovered.applied;
-        let start = Start { node: id, seed, is_older: node.level == Level::UNANNOUNCED };
+        let start = Start { node: id, seed, is_older: node.level < Level::CURRENT };
         let mut machine = Audited::new(self.subject.machine(start));
         if let Err(error) = S::attach(
             &mut machine.inner,

@@ -458,7 +458,7 @@ impl<S: Subject> World<S> {
             known: KnownPeers::default(),
             has_published: false,
             level: if self.plan.older.contains(&id) {
-                self.plan.older_level()
+                releases::OLDER_LEVEL
             } else {
                 Level::CURRENT
             },

@@ -1,5 +1,5 @@
-//! Members of an older release: it announces no feature level, and does not know the newer
-//! commands.
+//! Members of an older release: it announces a lower feature level, and does not know the newer
+//! commands. Its messages are those of the current release.
 //!
 //! Such a member must never be sent a newer command. A member that was rolled back to the older
 //! release may find one in its log or snapshot, and must stop then.
@@ -13,12 +13,14 @@ use crate::faults::FaultKind;
 use crate::subject::Subject;
 use crate::trace::{FaultDuration, TraceKind};
 
+/// The feature level of the older release. It stands for the level before the next new one.
+pub(super) const OLDER_LEVEL: Level = Level::HISTORIES;
+
 impl<S: Subject> World<S> {
     /// Upgrades a member of the older release, or rolls a current member back if `may_roll_back`.
     /// The member restarts after `down`; with zero, the caller must start it.
     pub(super) fn change_release(&mut self, id: NodeId, may_roll_back: bool, down: Duration) {
         let protocol = self.plan.properties();
-        let older_level = self.plan.older_level();
         let node = self.node(id);
         let is_older = node.level < Level::CURRENT;
         // A rolled-back member must stop at an unknown command. Where peers may lie, members do not
@@ -27,7 +29,7 @@ impl<S: Subject> World<S> {
         if !is_older && !can_roll_back {
             return;
         }
-        node.level = if is_older { Level::CURRENT } else { older_level };
+        node.level = if is_older { Level::CURRENT } else { OLDER_LEVEL };
         node.is_rolled_back = !is_older;
         let text = if is_older { "is upgraded" } else { "is rolled back to an older release" };
         self.record_fault(Some(id), FaultKind::OlderRelease, FaultDuration::AMoment, || {

@@ -121,12 +121,11 @@ impl<S: Subject> World<S> {
         self.add_machine(id, JoinMethod::Requested);
         let is_older =
             self.plan.faults.has(FaultKind::OlderRelease) && (draw >> 32).is_multiple_of(4);
-        let older_level = self.plan.older_level();
         let node = self.node(id);
         node.address = twin.unwrap_or(id);
         node.held_down = true;
         if is_older {
-            node.level = older_level;
+            node.level = super::releases::OLDER_LEVEL;
         }
         Edit::Add { id, peer_urls: node.urls(), is_learner }
     }

@@ -72,7 +72,7 @@ impl Kinds {
             Envelope::Reply(..) => kind.write_str("Response"),
             Envelope::Lease(_) => kind.write_str("Lease"),
             Envelope::Progress(_) => kind.write_str("MachineProgress"),
-            Envelope::Witness(_) | Envelope::WitnessProof(..) => kind.write_str("WitnessNote"),
+            Envelope::Witness(..) => kind.write_str("WitnessNote"),
             Envelope::Claim(_) => kind.write_str("Claim"),
             Envelope::Beat(_) => kind.write_str("Beat"),
         };

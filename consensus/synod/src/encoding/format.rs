@@ -19,7 +19,7 @@ pub(crate) const MAGIC: &[u8] = b"\xffsynod\x01\xff";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
-    /// The format of Synod 0.2, without names.
+    /// The format without names, which old logs and snapshots have.
     Postcard,
     /// The format with the names of fields and variants: see [`super::tag`].
     Named,
@@ -27,8 +27,6 @@ pub(crate) enum Format {
     HashesSorted,
     /// Named, with equal bytes for equal hash maps and hash sets.
     Sorted,
-    /// As `Sorted` in Synod 0.3, which leaves flattened maps in their order.
-    PartlySorted,
 }
 
 thread_local! {
@@ -74,7 +72,6 @@ impl Format {
         let sorting = match self {
             Format::Postcard | Format::Named => Sorting::None,
             Format::HashesSorted => Sorting::HashTables,
-            Format::PartlySorted => Sorting::Collections,
             Format::Sorted => Sorting::All,
         };
         let mut writer = Writer { out, sorting };

@@ -1,8 +1,7 @@
 //! How an application's types are stored: with the names of their fields and variants, so that they
 //! can change.
 //!
-//! Release 0.2 used postcard, which has no names. That is still read, and written while a node of
-//! 0.2 is in the cluster.
+//! Old logs and snapshots are in the postcard format, which has no names. It is still read.
 
 mod format;
 mod loss;
@@ -29,15 +28,15 @@ use crate::BoxError;
 /// Encodes a value with the names of its fields and variants, so that a later version of its type
 /// can read it.
 ///
-/// Inside a state machine it writes the postcard format as long as the cluster has a node of Synod
-/// 0.2.
+/// While a state machine replays a command in the postcard format, this writes that format too, so
+/// that the command has the same effect as when it was first applied.
 ///
 /// # Panics
 /// If the value's `Serialize` fails.
 #[must_use]
 pub fn encode(value: &impl Serialize) -> Vec<u8> {
-    // Postcard cannot encode every type. A node of 0.2 cannot have used such a type, so the named
-    // format is safe for it.
+    // Postcard cannot encode every type. No old data has such a type, so the named format is
+    // safe for it.
     let encoded = Format::current().encode(value).or_else(|_| Format::Named.encode(value));
     encoded.unwrap_or_else(|error| panic!("{error}"))
 }

@@ -23,8 +23,7 @@ pub(crate) fn reading<T: Serialize + DeserializeOwned>(
     let rewritten = Format::Sorted.append(&Format::Named.command::<T>(command)?, Vec::new())?;
     let edits = loss::check(Subject::Preview(rewrite::<T>), accepts::<T>, command, &rewritten);
     let reading = edits.map_err(undecodable::<T>)?.apply(command, &rewritten);
-    // A proposer of 0.3 takes flattened maps in different orders for different values, so it must
-    // not be left to compare them.
+    // A flattened map in another order is the same value, and needs no answer.
     let fingerprint = |bytes| Value::new(bytes).fingerprint(ListOrder::Significant);
     let differs = fingerprint(&reading) != fingerprint(command);
     Ok(differs.then_some(reading))

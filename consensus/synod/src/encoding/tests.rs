@@ -199,7 +199,7 @@ fn a_forgotten_alias_is_noticed_in_every_representation() {
             Job { id, retries }
         });
         let all_retries = all_retries.into_inner();
-        // As in release 0.3, stored data may lose an empty field. A proposal may not.
+        // Stored data may lose an empty field. A proposal may not.
         let loses_a_value = all_retries.iter().any(|retries| *retries != 0);
         for result in [as_command::<Nest<Forgotten>>(&old), as_snapshot(&old)] {
             assert_eq!(result.is_err(), loses_a_value, "seed {seed}: {old:?}");
@@ -226,9 +226,8 @@ fn sorted_bytes_are_equal_exactly_for_equal_values() {
 }
 
 #[test]
-fn members_of_release_0_3_get_answers_that_they_judge_correctly() {
+fn flattened_maps_are_sorted_and_their_order_is_no_difference() {
     let flat = Flat { inner: 1, own: BTreeMap::from([("a", 2)]) };
-    assert_eq!(written(Format::PartlySorted, &flat), b"\xae\x85inner\x01\x81a\x02\xaf");
     assert_eq!(written(Format::Sorted, &flat), b"\xae\x81a\x02\x85inner\x01\xaf");
 
     let labels = (0..20).map(|id| (id.to_string(), Job { id, retries: 1 })).collect();

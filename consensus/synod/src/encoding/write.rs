@@ -18,10 +18,8 @@ pub(super) enum Sorting {
     None,
     /// Only hash tables, whose order means nothing. Decoding gives the same value as with `None`.
     HashTables,
-    /// Maps, hash sets and binary heaps that are serialized as a whole. Members compare these bytes
-    /// with those of Synod 0.3, so they must never change.
-    Collections,
-    /// Also maps that are written entry by entry, as with `flatten`, and iterators of hash tables.
+    /// Maps, hash sets, binary heaps and iterators of hash tables. Members compare these bytes, so
+    /// they must never change.
     All,
 }
 
@@ -39,9 +37,7 @@ impl Sorting {
             // The path excludes tables that keep their order of insertion, such as `LinkedHashSet`.
             return is_iterator || name.contains("hashbrown::");
         }
-        name.ends_with("HashSet")
-            || name.ends_with("BinaryHeap")
-            || (self == Sorting::All && is_iterator)
+        name.ends_with("HashSet") || name.ends_with("BinaryHeap") || is_iterator
     }
 
     /// Whether a map or a set that comes from an `I` is sorted.
@@ -49,7 +45,7 @@ impl Sorting {
     fn applies_to_collection<I>(self) -> bool {
         match self {
             Sorting::None | Sorting::HashTables => self.applies_to::<I>(),
-            Sorting::Collections | Sorting::All => true,
+            Sorting::All => true,
         }
     }
 }

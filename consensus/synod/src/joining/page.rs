@@ -78,13 +78,12 @@ pub struct Page {
     /// Whether the answering member is still catching up after a restart, so that `members` may be
     /// outdated.
     pub is_replaying: bool,
-    /// Whether the answering member's data directory was created from a snapshot; false from older
-    /// releases.
+    /// Whether the answering member's data directory was created from a snapshot.
     pub is_restored: bool,
     /// The ID of the answering member's history, which distinguishes clusters with the same cluster
-    /// ID. `None` before the first leader, from older releases, and from the library.
+    /// ID. `None` before the first leader, and from the library.
     pub history: Option<u64>,
-    /// The index that the answering member has applied; zero from older releases.
+    /// The index that the answering member has applied.
     pub applied: u64,
     /// The member whose URLs resolve like those of the process that has asked. That process looks
     /// it up, so it is not part of the body.

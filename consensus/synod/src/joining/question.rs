@@ -148,7 +148,7 @@ mod tests {
             tokio::time::sleep(limit * 2 / 3).await;
         });
         let outcome = fetch(&address, "/page", &PeerSecurity::default(), limit).await;
-        assert!(matches!(outcome, Outcome::Unknown(_)), "{outcome:?}");
+        std::assert_matches!(outcome, Outcome::Unknown(_));
     }
 
     /// A proxy without a backend closes at once. A member closes a handshake that has stalled.
@@ -173,9 +173,9 @@ mod tests {
             fetch(&Address::parse("peer", &url).unwrap(), "/page", &security, limit).await
         };
         let early = outcome(Duration::ZERO, QUESTION_STEP_MAX).await;
-        assert!(matches!(early, Outcome::Absent(_)), "{early:?}");
+        std::assert_matches!(early, Outcome::Absent(_));
         let limit = Duration::from_secs(1);
         let late = outcome(limit * 2 / 3, limit).await;
-        assert!(matches!(late, Outcome::Unknown(_)), "{late:?}");
+        std::assert_matches!(late, Outcome::Unknown(_));
     }
 }

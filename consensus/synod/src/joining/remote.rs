@@ -132,8 +132,8 @@ pub async fn post(
 /// The outcome in a body that [`write_reply`] wrote.
 fn read_reply(body: &[u8]) -> Result<MemberReply, RequestError> {
     let value: Value = serde_json::from_slice(body).unwrap_or_default();
-    if let Some(bytes) = value["reply"].as_str().and_then(from_hex)
-        && let Ok(reply) = MemberReply::decode_all(bytes)
+    if let Some(Ok(bytes)) = value["reply"].as_str().map(hex::decode)
+        && let Ok(reply) = MemberReply::decode_all(bytes.into())
     {
         return Ok(reply);
     }

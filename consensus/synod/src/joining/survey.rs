@@ -176,10 +176,7 @@ impl Survey {
     pub fn summary(&self) -> String {
         let describe = |(address, outcome): &(Address, Outcome<Occupant>)| match outcome {
             Outcome::Answer(Occupant::Member(page)) if page.leads.is_none() => {
-                format!(
-                    "{address} runs an older release (if it is the leader, upgrade it or use \
-                     `move-leader`)"
-                )
+                format!("{address} runs a release that is too old to be a peer (upgrade it first)")
             }
             Outcome::Answer(Occupant::Member(_)) => format!("{address} has data"),
             Outcome::Answer(Occupant::Waiting { .. }) => format!("{address} has no data"),

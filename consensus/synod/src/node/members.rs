@@ -64,7 +64,7 @@ impl<S: DiskStateMachine> Node<S> {
     /// hands over its leadership. Demoting a learner does nothing.
     ///
     /// # Errors
-    /// [`Error::Refused`] as for [`Node::remove`], or if the leader runs Synod 0.3.
+    /// [`Error::Refused`] as for [`Node::remove`].
     ///
     /// # Example
     /// ```no_run

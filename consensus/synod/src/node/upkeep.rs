@@ -9,7 +9,6 @@ use tokio::sync::oneshot;
 
 use super::handle::Node;
 use crate::failures::kind_of;
-use crate::running::previews::Previews;
 use crate::state::jobs::{Job, Purpose};
 use crate::state::payload::{FULLY_SORTED, GroupBuilder, Header};
 use crate::state::replicated::SnapshotAttempts;
@@ -38,8 +37,7 @@ impl<S: DiskStateMachine> Node<S> {
     /// before. Returns its index.
     ///
     /// # Errors
-    /// [`Error::Snapshot`] if it cannot be written or restored; [`Error::Refused`] while a member
-    /// runs Synod 0.2; otherwise as [`Node::read`].
+    /// [`Error::Snapshot`] if it cannot be written or restored; otherwise as [`Node::read`].
     ///
     /// # Example
     /// ```no_run
@@ -162,24 +160,11 @@ impl<S: DiskStateMachine> Node<S> {
     /// # Ok(()) }
     /// ```
     pub async fn compare_states(&self) -> Result<Comparison, Error> {
-        let found = self.compare_digests(FULLY_SORTED).await?;
-        if !found.differs() || Previews::others(self.shared()).is_empty() {
-            return Ok(found);
-        }
-        // A member of Synod 0.3 sorts fewer maps, so an equal state may have another digest there.
-        // Equal digests in that release's order prove equal states, too.
-        let again = self.compare_digests(&[]).await?;
-        let have_all_answered = found.digests.keys().all(|id| again.digests.contains_key(id));
-        Ok(if have_all_answered && !again.differs() { again } else { found })
-    }
-
-    /// Commits a request for digests with this body, and collects the answers.
-    async fn compare_digests(&self, body: &[u8]) -> Result<Comparison, Error> {
         let shared = self.shared();
         shared.barrier().await?;
         let (number, mut answers) = shared.begin_comparison();
         let began = Instant::now();
-        shared.commit(Header::Compare(number).with(body)).await?;
+        shared.commit(Header::Compare(number).with(FULLY_SORTED)).await?;
 
         let missing = shared
             .engine

@@ -8,7 +8,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read};
 
 use crate::disk_machine::Storage;
-use crate::encoding::{Format, MAGIC, preview};
+use crate::encoding::preview;
 use crate::engine::entropy;
 use crate::state::version::Version;
 use crate::{BoxError, DiskStateMachine};
@@ -17,8 +17,8 @@ use crate::{BoxError, DiskStateMachine};
 /// digest of the whole program.
 const PROGRAM_HEAD_BYTES: u64 = 64 << 10;
 
-/// A function of one command in the named format.
-type OfCommand<T> = fn(&[u8]) -> Result<T, BoxError>;
+/// How a program reads one command in the named format.
+type Reading = Result<Option<Vec<u8>>, BoxError>;
 
 /// A description of the application's state machine, for code that is not generic over it.
 pub(crate) struct Application {
@@ -26,17 +26,15 @@ pub(crate) struct Application {
     pub(crate) version: Version,
     pub(crate) storage: Storage,
     /// Returns how this version reads a peer's command, unless it reads exactly what was sent.
-    pub(super) reading: OfCommand<Option<Vec<u8>>>,
+    pub(super) reading: fn(&[u8]) -> Reading,
     /// Whether a command, the first argument, differs from a peer's reading of it.
     pub(super) is_misread: fn(&[u8], &[u8]) -> bool,
-    /// Converts a command for nodes of 0.2.
-    pub(super) to_postcard: OfCommand<Vec<u8>>,
 }
 
 impl Application {
     pub(crate) fn of<S: DiskStateMachine>() -> Application {
         // With a random ID the peers treat this as another program, which is the safe side. Zero is
-        // reserved for Synod 0.2.
+        // reserved for a member that has published no build.
         let build = build(TypeId::of::<S>()).unwrap_or_else(|_| entropy()).max(1);
         Application {
             name: type_name::<S>(),
@@ -44,7 +42,6 @@ impl Application {
             storage: Storage::of::<S>(),
             reading: preview::reading::<S::Command>,
             is_misread: preview::is_misread::<S::Command>,
-            to_postcard: to_postcard::<S>,
         }
     }
 }
@@ -58,19 +55,4 @@ fn build(machine: TypeId) -> io::Result<u64> {
     (&program).take(PROGRAM_HEAD_BYTES).read_to_end(&mut head)?;
     (machine, program.metadata()?.len(), head).hash(&mut hasher);
     Ok(hasher.finish())
-}
-
-/// Converts a command from the named format, or says why a node of Synod 0.2 could not apply it.
-fn to_postcard<S: DiskStateMachine>(named: &[u8]) -> Result<Vec<u8>, BoxError> {
-    let command: S::Command = Format::Named.command(named)?;
-    let bytes = Format::Postcard.encode(&command)?;
-    // A committed command that does not decode would stop every node.
-    Format::Postcard.command::<S::Command>(&bytes)?;
-    if S::feature_level(&command) > 0 {
-        return Err("it needs a feature level".into());
-    }
-    if bytes.windows(MAGIC.len()).any(|part| part == MAGIC) {
-        return Err("it has bytes from `synod::encode`".into());
-    }
-    Ok(bytes)
 }

@@ -43,7 +43,7 @@ impl<S: DiskStateMachine> StateHost for RealHost<S> {
         copies::offer(&self.shared, at, copy)
     }
 
-    fn compare(&self, asker: NodeId, number: u64, format: Format) {
+    fn compare(&self, asker: NodeId, number: u64) {
         // Nobody waits for a comparison that this node replays from its log at startup.
         if self.shared.replay.get().is_none() {
             return;
@@ -51,7 +51,7 @@ impl<S: DiskStateMachine> StateHost for RealHost<S> {
         let shared = self.shared.clone();
         let runtime = self.shared.runtime().clone();
         let answer = move |capture| async move {
-            let digest = tokio::task::spawn_blocking(move || digest(capture, format)).await;
+            let digest = tokio::task::spawn_blocking(move || digest(capture)).await;
             let digest = digest.unwrap_or_else(|panic| Err(panic.to_string()));
             if asker.0 == shared.config.id {
                 shared.on_digest(asker, number, digest);
@@ -60,16 +60,15 @@ impl<S: DiskStateMachine> StateHost for RealHost<S> {
             }
         };
         let then = move |capture| drop(runtime.spawn(answer(capture)));
-        self.shared.state.jobs.push(Job::Capture(Purpose::Comparison(format), Box::new(then)));
+        self.shared.state.jobs.push(Job::Capture(Purpose::Comparison, Box::new(then)));
     }
 }
 
 /// Computes the checksum by which the nodes compare their states.
-fn digest(capture: Result<Capture, String>, format: Format) -> Result<u32, String> {
+fn digest(capture: Result<Capture, String>) -> Result<u32, String> {
     let mut sum = Crc32cWriter::new(io::sink());
     let mut view = capture?.view.expect("a comparison has a view");
-    // A view may call `encode` only now. Synod 0.3 sorts nothing at this point.
-    let format = if format == Format::PartlySorted { Format::Named } else { format };
-    format.scope(|| view.write_comparable(&mut sum)).map_err(|error| error.to_string())?;
+    // A view may call `encode` only now.
+    Format::Sorted.scope(|| view.write_comparable(&mut sum)).map_err(|error| error.to_string())?;
     Ok(sum.crc32c())
 }

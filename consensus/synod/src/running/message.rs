@@ -1,5 +1,4 @@
-//! Messages between library nodes, beside the protocol's. Any of them may be lost, and nodes of 0.2
-//! ignore them.
+//! Messages between library nodes, beside the protocol's. Any of them may be lost.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -36,20 +36,13 @@ impl Proposal {
         Proposal { payload, replies, count, load, deadline: Time::ZERO }
     }
 
-    /// Makes each command a proposal of its own. `payload` builds the new payload from the feature
-    /// level, the request ID and the command; its error fails only that command.
-    pub(super) fn split(
-        self,
-        payload: impl Fn(u64, Option<RequestId>, &[u8]) -> Result<Bytes, Error>,
-    ) -> Vec<Proposal> {
+    /// Makes each command a proposal of its own.
+    pub(super) fn split(self) -> Vec<Proposal> {
         let commands = Commands::of(&self.payload).expect("only commands are split");
         let mut singles = Vec::new();
         for ((id, command), replies) in commands.iter().zip(self.replies.split(self.count)) {
-            match payload(commands.level, id, command) {
-                Ok(payload) => singles
-                    .push(Proposal { deadline: self.deadline, ..Proposal::new(payload, replies) }),
-                Err(error) => replies.fail(error),
-            }
+            let payload = GroupBuilder::single(commands.level, id, command);
+            singles.push(Proposal { deadline: self.deadline, ..Proposal::new(payload, replies) });
         }
         singles
     }

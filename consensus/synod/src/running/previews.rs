@@ -48,8 +48,7 @@ pub(crate) struct Previews {
 }
 
 impl Previews {
-    /// The members that run another program. Nodes of 0.2, whose build is 0, cannot be asked and
-    /// are left out.
+    /// The members that run another program. A member that has published no build is left out.
     pub(crate) fn others(shared: &Shared) -> Vec<(NodeId, Version)> {
         let members = shared.state.members.lock();
         let versions =

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_core::{Level, Members, NodeId, Time};
+use synod_core::{Members, NodeId, Time};
 
 use super::application::Application;
 use super::message::{Message, Readings};
@@ -23,7 +23,7 @@ use crate::directory::NodeFile;
 use crate::engine::{self, Failure, KnownPeers, NodeStatus, Service};
 use crate::state::congestion::Congestion;
 use crate::state::jobs::Job;
-use crate::state::payload::{Commands, GroupBuilder, Header};
+use crate::state::payload::{Commands, GroupBuilder};
 use crate::state::replicated::{Receipt, Replicated};
 use crate::state::replies::{Replies, ReplyDeadlines};
 
@@ -136,9 +136,7 @@ impl Library {
                 continue;
             }
             // One unreadable command must not fail its whole group, so each is previewed alone.
-            let singles =
-                proposal.split(|level, id, command| Ok(GroupBuilder::single(level, id, command)));
-            for single in singles {
+            for single in proposal.split() {
                 self.hold(single);
             }
         }
@@ -191,32 +189,10 @@ impl Library {
         }
     }
 
-    /// Whether a peer is known to run a release without the named format.
-    fn has_older_peer(&self) -> bool {
-        self.file.peers().levels.values().any(|level| *level < Level::NAMED)
-    }
-
-    /// Retries a group that the node has refused because a member runs Synod 0.2, or has not
-    /// announced its release yet.
-    fn on_older_member(&mut self, proposal: Proposal) {
-        if !self.has_older_peer() {
-            // The member may well know the named format: wait for its announcement.
-            self.hold_until = self.shared.engine.now() + POLL * 5;
-            self.hold(proposal);
-            return;
-        }
-        // Synod 0.2 knows neither groups nor the named format.
-        let singles =
-            proposal.split(|_, id, command| match (self.shared.application.to_postcard)(command) {
-                Ok(command) => Ok(id.map_or(Header::Apply, Header::ApplyOnce).with(&command)),
-                Err(why) => Err(Error::Refused(format!(
-                    "upgrade the nodes that run Synod 0.2 before this command: {why}"
-                ))),
-            });
-        for single in singles {
-            self.deadlines.add(single.deadline, &single.replies);
-            self.propose(single);
-        }
+    /// Retries a group that the node has refused because a member has not announced its release yet.
+    fn await_announcement(&mut self, proposal: Proposal) {
+        self.hold_until = self.shared.engine.now() + POLL * 5;
+        self.hold(proposal);
     }
 }
 
@@ -249,7 +225,7 @@ impl Service for Library {
                 proposal.replies.send(vec![Some(Ok(()))]);
             }
             Ok(Receipt::Refused(error)) => self.fail(proposal, error),
-            Err(Failure::OlderMember(_)) if proposal.count > 0 => self.on_older_member(proposal),
+            Err(Failure::OlderMember(_)) if proposal.count > 0 => self.await_announcement(proposal),
             Err(failure) => {
                 // If the node stops, dropping the proposal notifies its callers.
                 if let Some(error) = Error::of(failure) {

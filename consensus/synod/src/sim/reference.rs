@@ -98,8 +98,7 @@ impl Reference {
 
     /// Whether the reference ends at `position`, so that the next proposal extends it.
     pub(super) fn ends_at(&self, position: Position) -> bool {
-        // A snapshot in the format of 0.2 has no position, and is written only before the first
-        // command.
+        // Before the first command, the state machines need not agree on a position.
         self.last == position || self.steps.is_empty()
     }
 

@@ -99,15 +99,9 @@ impl Setup {
 
     /// A new state machine of the present version that has restored a snapshot of `original`.
     pub(super) fn copy_of(&self, original: &dyn Instance) -> Result<Box<dyn Instance>, BoxError> {
-        let copy = |format: Format| {
-            let copy = (self.present.open)(&Image::default())?;
-            copy.install(original.position(), &format.scope(|| original.snapshot())?).map(|()| copy)
-        };
-        match copy(Format::Named) {
-            // A real node also falls back to postcard, but only for snapshots of its own version.
-            Err(error) if self.older.is_none() => copy(Format::Postcard).map_err(|_| error),
-            copied => copied,
-        }
+        let copy = (self.present.open)(&Image::default())?;
+        copy.install(original.position(), &Format::Named.scope(|| original.snapshot())?)?;
+        Ok(copy)
     }
 }
 

@@ -199,8 +199,8 @@ impl<S: DiskStateMachine> Applier<S> {
 
     /// Applies a batch that begins with `first`, and sends its replies.
     fn apply(&mut self, first: CommittedProposal, jobs: &Jobs) -> Result<(), BoxError> {
-        // A log of release 0.3 has no origin, so nothing else keeps it from being replayed on top
-        // of a database that was never replicated.
+        // An old log may have no origin. Nothing else then keeps it from being replayed on top of
+        // a database that was never replicated.
         if self.origin == Origin::Data && self.has_unclaimed_files() {
             return Err(unknown_data::<S>().into());
         }
@@ -301,7 +301,7 @@ impl<S: DiskStateMachine> Applier<S> {
         self.use_level(applied.level).map_err(io::Error::other)?;
         let own = self.position();
         let needed = applied.position;
-        // Release 0.3 writes a cluster's initial state with the position of unclaimed files.
+        // An old snapshot may hold a cluster's initial state with the position of unclaimed files.
         let needs_initial_state = self.has_unclaimed_files() && state.is_some();
         let files_cover_snapshot =
             !S::IS_IN_MEMORY && own.order() >= needed.order() && !needs_initial_state;
@@ -400,14 +400,11 @@ impl<S: DiskStateMachine> Applier<S> {
         };
         let view = match purpose {
             // Digests are comparable only if all nodes take them at the same position.
-            Purpose::Comparison(_) if self.lead != Lead::None => {
-                Err("it is catching up".to_owned())
-            }
-            Purpose::Comparison(format) => view(format),
-            Purpose::Snapshot(format) if S::IS_IN_MEMORY => self.readable_view(format)?.map(Some),
-            Purpose::Copy if S::IS_IN_MEMORY => self.readable_view(Format::Named)?.map(Some),
+            Purpose::Comparison if self.lead != Lead::None => Err("it is catching up".to_owned()),
+            Purpose::Comparison => view(Format::Sorted),
+            Purpose::Snapshot | Purpose::Copy if S::IS_IN_MEMORY => self.proved_view()?.map(Some),
             Purpose::Copy => view(Format::Named),
-            Purpose::Snapshot(_) => {
+            Purpose::Snapshot => {
                 self.sync_files()?;
                 self.check_position("commit_batch")?;
                 Ok(None)
@@ -416,39 +413,19 @@ impl<S: DiskStateMachine> Applier<S> {
         Ok(view.map(|view| Capture { applied: self.applied.clone(), view }))
     }
 
-    /// Takes a snapshot that can be restored: in `format` if possible, otherwise in the postcard
-    /// format. A program written for Synod 0.2 may read its snapshots as another type than it
-    /// writes, which works only without field names.
-    fn readable_view(
-        &self,
-        format: Format,
-    ) -> Result<Result<Box<dyn StateView>, String>, BoxError> {
-        let proved = self.proved_view(format)?;
-        match proved {
-            Err(error) if format != Format::Postcard => {
-                tracing::warn!(
-                    error,
-                    "trying a snapshot without field names, with which its types must not change"
-                );
-                Ok(self.proved_view(Format::Postcard)?.map_err(|_| error))
-            }
-            proved => Ok(proved),
-        }
-    }
-
     /// Takes a snapshot of a state in memory, and proves that it can be restored. Otherwise an
     /// unreadable snapshot would replace the log, and show only at the next start.
     ///
     /// There is no second state machine, so the running one restores the snapshot.
-    fn proved_view(&self, format: Format) -> Result<Result<Box<dyn StateView>, String>, BoxError> {
-        let take = |machine: &mut S, format: Format| {
+    fn proved_view(&self) -> Result<Result<Box<dyn StateView>, String>, BoxError> {
+        let take = |machine: &mut S| {
             let mut bytes = Vec::new();
-            without_panic(|| format.scope(|| machine.state_view())?.write_to(&mut bytes))
+            without_panic(|| Format::Named.scope(|| machine.state_view())?.write_to(&mut bytes))
                 .map(|()| bytes)
         };
         self.machine.write(|machine| {
             // The node takes some snapshots unasked, so a method that only panics must not stop it.
-            let snapshot = match take(machine, format) {
+            let snapshot = match take(machine) {
                 Ok(snapshot) => snapshot,
                 Err(error) => {
                     return Ok(Err(failed::<S>("take a snapshot, so the log is kept")(error)));
@@ -460,7 +437,7 @@ impl<S: DiskStateMachine> Applier<S> {
             };
             let error = failed::<S>("restore its own snapshot, so the log is kept")(error);
             // The node can continue only if the failed restore has left the state unchanged.
-            if take(machine, format)? != snapshot {
+            if take(machine)? != snapshot {
                 return Err(error.into());
             }
             Ok(Err(error))

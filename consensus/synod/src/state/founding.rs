@@ -8,10 +8,7 @@
 //! the body of an empty command, because one large command could cause an election. A leader
 //! may fail before its last part, so the log can have parts of several values.
 //!
-//! | release | with a small value | with a large value |
-//! |---|---|---|
-//! | 0.4 and older | writes no body, and ignores it | the same |
-//! | 0.5 | as described here | writes and compares only a checksum, and ignores the parts |
+//! An old log may have a publication without a body, or with a checksum but no parts.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +30,7 @@ enum Body<'a> {
     /// A snapshot of the value.
     Copy(&'a [u8]),
     /// The checksum of a snapshot in the sorted format. The [`PartHeader::copy`] of the value's
-    /// parts follows, unless release 0.5 has written this.
+    /// parts follows, if the log has parts.
     Checksum(Checksum),
 }
 
@@ -158,7 +155,7 @@ impl Founding {
             }
             (Body::Checksum(sorted), rest) => (sorted, rest),
         };
-        // Parts are missing only after a snapshot of release 0.5.
+        // Parts are missing only after a snapshot of version 3 or lower, which stores none.
         let copy = postcard::from_bytes::<Checksum>(rest).ok();
         let complete = copy.filter(|copy| self.received(*copy) == copy.bytes);
         Ok(Some(match complete.and_then(|copy| self.parts.get(&copy)) {
@@ -184,7 +181,7 @@ mod tests {
         Header::split(&payload).unwrap().1
     }
 
-    /// Logs store these bytes, and release 0.5 reads the first three of each body.
+    /// Logs store these bytes, so they must never change.
     #[test]
     fn the_encoding_never_changes() {
         assert_eq!(founder(&[7, 200]).body(), [0, 2, 7, 200]);

@@ -36,7 +36,7 @@ impl Checksum {
 pub(crate) struct OwnValue {
     /// Its snapshot, in which hash tables are sorted so that equal values have equal bytes.
     pub(super) copy: Bytes,
-    /// The checksum of its snapshot in the sorted format, which release 0.5 compares.
+    /// The checksum of its snapshot in the sorted format, for members and logs without parts.
     pub(super) sorted: Checksum,
 }
 
@@ -44,7 +44,7 @@ pub(crate) struct OwnValue {
 pub(crate) enum InitialState {
     /// The parts of its snapshot.
     Copy(Vec<Bytes>),
-    /// Release 0.5 has stored only the checksum of a large value in the sorted format. `is_own`
+    /// The log has only the checksum of a large value in the sorted format. `is_own`
     /// says whether an earlier process of this member had that value.
     Checksum { sorted: Checksum, is_own: bool },
 }

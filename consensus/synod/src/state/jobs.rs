@@ -14,7 +14,6 @@ use super::origin::Origin;
 use super::payload::Commands;
 use super::replies::Replies;
 use super::snapshot::{AppliedPart, SnapshotReader};
-use crate::encoding::Format;
 use crate::{Position, StateView};
 
 /// Bytes of commands that wait for a library node's state machine; with more, it asks all nodes to
@@ -50,11 +49,11 @@ pub(crate) struct Restore {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// To replace the log.
-    Snapshot(Format),
+    Snapshot,
     /// For a peer or a backup.
     Copy,
     /// For a digest that is compared with the digests of the other nodes.
-    Comparison(Format),
+    Comparison,
 }
 
 /// The state between two jobs.

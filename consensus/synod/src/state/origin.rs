@@ -43,7 +43,7 @@ pub(crate) enum StartKind {
     OnlyFounder,
     /// It is any other member with a new data directory.
     NewMember,
-    /// It has run before, with this origin. Release 0.3 has recorded none.
+    /// It has run before, with this origin. An old data directory records none.
     Restart(Option<Origin>),
 }
 

@@ -13,14 +13,13 @@ use crate::encoding::Format;
 /// The bytes of memory that a waiting command takes in addition to its encoding.
 const COMMAND_OVERHEAD: usize = 64;
 
-/// The body of a [`Header::Compare`] that asks for [`Format::Sorted`]. Synod 0.3 sends no body,
-/// ignores this one, and always uses [`Format::PartlySorted`].
+/// The body of a [`Header::Compare`], by which peers know to use [`Format::Sorted`].
 pub(crate) const FULLY_SORTED: &[u8] = &[1];
 
 /// The kind of a payload. Postcard stores a variant by its number, so new variants go at the end.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Header {
-    /// One command in the postcard format follows. This is what nodes of Synod 0.2 understand.
+    /// One command in the postcard format follows. Only old logs have it.
     Apply,
     /// As `Apply`, for a command with a request ID.
     ApplyOnce(RequestId),

@@ -22,7 +22,7 @@ use super::initial::InitialState;
 use super::jobs::{Capture, CommittedProposal, Job, Jobs, Purpose, Restore};
 use super::mutants::Mutant;
 use super::origin::{Origin, StartKind};
-use super::payload::{Commands, FULLY_SORTED, Header};
+use super::payload::{Commands, Header};
 use super::snapshot::{ClusterPart, SnapshotHead};
 use super::version::Version;
 use super::views::{StateCopy, without_panic};
@@ -47,7 +47,7 @@ pub(crate) trait StateHost: Send + Sync {
 
     /// Sends the node `_asker` a digest of the state after the jobs so far, for its comparison
     /// `_number`. A simulated node does not answer.
-    fn compare(&self, _asker: NodeId, _number: u64, _: Format) {}
+    fn compare(&self, _asker: NodeId, _number: u64) {}
 }
 
 /// What the state shares with the rest of the node.
@@ -58,8 +58,8 @@ pub(crate) struct SharedState {
     pub(crate) snapshots: Mutex<SnapshotAttempts>,
     /// The failures to send a snapshot, by the ID of the peer.
     pub(crate) send_failures: Mutex<BTreeMap<u64, SendFailures>>,
-    /// Whether the cluster has switched from postcard, the format of Synod 0.2, to the *named*
-    /// format, which stores the names of fields.
+    /// Whether the cluster has switched from postcard to the *named* format, which stores the names
+    /// of fields.
     pub(crate) is_named: AtomicBool,
     /// Whether the state is in memory, and the log has yet to [found](super::founding) it.
     pub(crate) awaits_founding: AtomicBool,
@@ -247,7 +247,7 @@ impl Replicated {
     /// The postcard format has no field names, so a program with changed types would misread it. A
     /// snapshot therefore replaces such data as soon as all nodes know the named format.
     fn use_format(&mut self, format: Format) {
-        // Release 0.2 may commit a command before any publication, which must not undo it.
+        // An old log may have a command before any publication, which must not undo it.
         self.end_founding();
         if format == Format::Postcard {
             self.has_postcard = true;
@@ -351,9 +351,7 @@ impl Machine for Replicated {
             Header::Forget(id) => self.change_members(|all| _ = all.remove(&id)),
             Header::Compare(number) => {
                 self.use_format(Format::Named);
-                let format =
-                    if body == FULLY_SORTED { Format::Sorted } else { Format::PartlySorted };
-                self.host.compare(logged.id.origin, number, format);
+                self.host.compare(logged.id.origin, number);
             }
             _ => {
                 return Commands::new(&header, body)
@@ -378,8 +376,7 @@ impl Machine for Replicated {
             is_named: self.is_named(),
             parts: self.founding.as_ref().map(Founding::saved_parts).unwrap_or_default(),
         };
-        let format = if self.is_named() { Format::Named } else { Format::Postcard };
-        let captured = self.capture(Purpose::Snapshot(format));
+        let captured = self.capture(Purpose::Snapshot);
         PendingSnapshot {
             cluster,
             captured: Arc::new(Mutex::new(captured)),
@@ -592,8 +589,8 @@ impl Frozen for PendingSnapshot {
         let capture = wait_for(&self.captured.lock());
         let is_paused = capture.is_err();
         let written = capture.and_then(|Capture { applied, view }| {
-            SnapshotHead { cluster: self.cluster, applied, has_state: view.is_some() }
-                .write_compatible(out)?;
+            let head = SnapshotHead { cluster: self.cluster, applied, has_state: view.is_some() };
+            out.write_all(&head.to_bytes())?;
             view.map_or(Ok(()), |mut view| view.write_to(out).map_err(io::Error::other))
         });
         self.shared.has_written_snapshot.fetch_or(written.is_ok(), Relaxed);

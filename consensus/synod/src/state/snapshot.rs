@@ -1,12 +1,12 @@
 //! The format of a node's snapshots: a [`SnapshotHead`] in the postcard format, and then what the
 //! application has written.
 //!
-//! The first line names the version. Versions 1 and 2 are for clusters with nodes of 0.2: their
-//! head has the members and the sessions, and in version 2 the lineage before them. Version 3 has
-//! the length of its head after the first line. Version 4 is written only while a large initial
-//! state is [being sent](super::founding): its head begins with the parts so far.
+//! The first line names the version. Versions 1 and 2 are only read: their head has the members and
+//! the sessions, and in version 2 the lineage before them. Version 3 has the length of its head
+//! after the first line. Version 4 is written only while a large initial state is
+//! [being sent](super::founding): its head begins with the parts so far.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 
 use serde::{Deserialize, Serialize};
 use synod_core::SnapshotRef;
@@ -65,20 +65,6 @@ impl SnapshotHead {
             parts => (MAGIC_4, postcard(&(parts, self))),
         };
         [magic, &(head.len() as u64).to_le_bytes(), &head].concat()
-    }
-
-    /// Writes the newest version that all nodes know.
-    pub(crate) fn write_compatible(&self, out: &mut dyn Write) -> io::Result<()> {
-        let ClusterPart { lineage, members, is_named, parts } = &self.cluster;
-        // The older versions can store neither `is_named`, `has_state` nor parts.
-        if *is_named || !self.has_state || !parts.is_empty() {
-            return out.write_all(&self.to_bytes());
-        }
-        match lineage {
-            Some(lineage) => out.write_all(&[MAGIC_2, &postcard(lineage)].concat())?,
-            None => out.write_all(MAGIC_1)?,
-        }
-        out.write_all(&postcard(&(members, &self.applied.sessions)))
     }
 
     /// Returns the head, and the application's part.
@@ -158,6 +144,22 @@ mod tests {
     use synod_core::Index;
 
     use super::*;
+
+    /// Versions 1 and 2 have no length, and the application's part follows their sessions.
+    #[test]
+    fn versions_1_and_2_are_read() {
+        let members = b"\x01\x07\x01n\x01\x01c\x01\x01p";
+        for (start, lineage) in
+            [(&b"synod-state 1\n"[..], None), (b"synod-state 2\n\x02\x08\x09", Some(vec![8, 9]))]
+        {
+            let bytes = [start, members, &postcard(&Sessions::default()), b"state"].concat();
+            let snapshot = SnapshotRef::in_memory(Index(5), bytes.into());
+            let (head, rest) = SnapshotHead::read(&snapshot).unwrap();
+            assert_eq!((head.cluster.lineage, head.cluster.members[0].0), (lineage, 7));
+            assert_eq!((head.applied.position.index, head.cluster.is_named), (5, false));
+            assert_eq!(io::read_to_string(rest).unwrap(), "state");
+        }
+    }
 
     /// Only a head with parts has version 4, whose bytes stay readable.
     #[test]

@@ -3,8 +3,7 @@
 use synod_core::MemberAttributes;
 use synod_node::MachineProgress;
 
-/// The version of a member's program. Both numbers are zero for a node of Synod 0.2, whose name is
-/// its ID.
+/// The version of a member's program. A number that the published name lacks is zero.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Version {
     /// The application's feature level.
@@ -38,7 +37,7 @@ impl Version {
 mod tests {
     use super::*;
 
-    /// A version is published with the words that release 0.3 writes and reads.
+    /// A version is published with the words that logs store and peers read.
     #[test]
     fn the_published_name_never_changes() {
         let version = Version { level: 12, build: 34 };

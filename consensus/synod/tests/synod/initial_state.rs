@@ -182,14 +182,14 @@ async fn stays_connected<const TAKES_SNAPSHOTS: bool>(length: usize) {
     }
 }
 
-/// Nodes with equal values keep the fields that a snapshot lacks, as in release 0.4.
+/// Nodes with equal values keep the fields that a snapshot lacks.
 #[tokio::test]
 async fn an_equal_value_is_not_restored() {
     stays_connected::<true>(100).await;
     stays_connected::<true>(LARGE).await;
 }
 
-/// A program whose `snapshot` panics works from its log, as in release 0.4.
+/// A program whose `snapshot` panics works from its log.
 #[tokio::test]
 async fn a_program_without_snapshots_works() {
     stays_connected::<false>(100).await;

@@ -75,7 +75,6 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("pbft", "revocation-outlives-view") => scenario!(leases::revocation_of_isolated_primary),
         ("node", "refuses-unknown-peers") => scenario!(members::unknown_leader),
         ("node", "hands-over-to-stopped") => scenario!(members::rolling_stop),
-        ("node", "barred-counts-as-alive") => scenario!(members::barred_member_is_wiped),
         ("node", "gate-ignores-barred") => scenario!(members::new_command_beside_barred),
         ("node", "peers-have-no-copy") => scenario!(members::late_mount_before_blackout),
         ("node", "stops-as-own-duplicate") => scenario!(members::unnoticed_restart),

@@ -2,10 +2,10 @@
 
 use synod_core::{NodeId, Rng};
 use synod_sim::faults::{Fault, FaultKind, Target};
-use synod_sim::swarm::{Changes, Detection};
+use synod_sim::swarm::Changes;
 use synod_sim::trace::Recorder;
 use synod_store_sim::protocols::{Plan, RAFT, World};
-use synod_wal::sim_disk::{Damage, Loss};
+use synod_wal::sim_disk::Loss;
 
 use super::RunResult;
 use super::cluster::{
@@ -73,18 +73,7 @@ fn start_without(seed: u64, plan: Plan, late: NodeId) -> World {
     world
 }
 
-/// A founder of an older release comes too late, is barred, and then loses its disk.
-pub(crate) fn barred_member_is_wiped(seed: u64, mutant: Option<&str>) -> RunResult {
-    let (mut plan, late) = (plan(RAFT, seed, mutant, &[]), NodeId(3));
-    (plan.changes, plan.is_automatic, plan.detection) =
-        (Changes::Requested, true, Detection::Fixed);
-    (plan.older, plan.victims) = (vec![late], vec![late]);
-    let wipe = Fault::Harm { target: Target::Node(late), damage: Damage::Wiped, down: TIMEOUT };
-    schedule(&mut plan, TIMEOUT * 2, FaultKind::Wipe, wipe);
-    conclude(start_without(seed, plan, late))
-}
-
-/// A client sends a new kind of command while that founder is barred.
+/// A client sends a new kind of command while a late founder of an older release is barred.
 pub(crate) fn new_command_beside_barred(seed: u64, mutant: Option<&str>) -> RunResult {
     let (mut plan, late) = (plan(RAFT, seed, mutant, &[]), NodeId(3));
     (plan.changes, plan.older) = (Changes::Requested, vec![late]);

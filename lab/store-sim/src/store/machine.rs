@@ -211,7 +211,7 @@ impl Machine for SimulatedStore {
 
     fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Said {
         // An older release is simulated by refusing the commands that it would not know.
-        if self.is_older && synod_kv::level::of_command(&command.payload) > Level::UNANNOUNCED {
+        if self.is_older && synod_kv::level::of_command(&command.payload) >= Level::QUOTAS {
             return Said {
                 revision: self.store.revision(),
                 answer: Answer::Error(OpError::UnknownCommand),
@@ -259,7 +259,7 @@ impl Machine for SimulatedStore {
         if !self.starts_with_damage {
             self.store.verify_values()?;
         }
-        if self.is_older && self.store.level() > Level::UNANNOUNCED {
+        if self.is_older && self.store.level() >= Level::QUOTAS {
             return Err(io::ErrorKind::Unsupported.into());
         }
         Ok(())

@@ -18,11 +18,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_core::{CommandId, NodeId, Order, Rng, Time};
-use synod_kv::auth::AuthOp;
 use synod_kv::op::{
     Alarm, AlarmAction, AlarmKind, Compare, CompareResult, CompareTarget, DeleteRange, Op, Put,
     Txn, TxnOp,
 };
+use synod_kv::quota::QuotaLimits;
 use synod_sim::family::Consistency;
 use synod_sim::mutants::Mutant;
 use synod_sim::oracle::Judged;
@@ -161,7 +161,9 @@ impl Subject for StoreSubject {
     }
 
     fn new_command(draw: u64) -> Option<Bytes> {
-        Some(Op::Auth(AuthOp::RoleAdd { role: format!("r{draw:x}") }).payload())
+        // No key of the workload has this prefix.
+        let limits = QuotaLimits { bytes: 0, keys: 1 + draw % 100 };
+        Some(Op::PrefixQuota { prefix: Bytes::from_static(b"unused/"), limits }.payload())
     }
 
     fn file_usage(machine: &SimulatedStore) -> Option<FileUsage> {

@@ -193,7 +193,7 @@ async fn a_stopping_server_ends_streams() {
     let watch =
         client.stream(Method::Watch, &request, |_: pb::PutRequest| ControlFlow::Continue(()));
     let ended = timeout(Duration::from_secs(60), watch).await.expect("the stream ends");
-    assert!(matches!(ended, Err(CallError::Lost(_))), "{ended:?}");
+    std::assert_matches!(ended, Err(CallError::Lost(_)));
 }
 
 /// A closed connection fails this call and the next; a frozen server is detected by its unanswered

@@ -1,7 +1,7 @@
 //! Enables authentication for `--root-password`, before the member serves its first client.
 //!
-//! The member proposes the commands that an operator would send, so peers of earlier releases
-//! understand them. Several members may do this at once, and each may crash halfway. The commands
+//! The member proposes the commands that an operator would send, so no new feature level
+//! is needed. Several members may do this at once, and each may crash halfway. The commands
 //! carry no user, so the store refuses them once authentication is enabled: a member that lags
 //! behind cannot reset a password that has been changed since.
 
