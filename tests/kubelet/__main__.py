@@ -11,13 +11,13 @@ import sys
 import tempfile
 from pathlib import Path
 
-from . import chart, control_plane
+from . import access, chart, control_plane
 from .cluster import Cluster, Inputs
 from .images import ROOT, Release, earlier_release, write_kubernetes_images
 from .manual import Page
 from .nodes import Failure, Lab
 
-SCENARIOS = {"chart": chart.chart, "upgrade": control_plane.upgrade, "migration": control_plane.migration}
+SCENARIOS = {"access": access.access, "chart": chart.chart, "upgrade": control_plane.upgrade, "migration": control_plane.migration}
 
 
 def absolute(text: str) -> Path:

@@ -1,5 +1,6 @@
 """docs/helm.md: the chart's pods on three nodes, with local volumes, kube-proxy and CoreDNS."""
 
+import base64
 import json
 import re
 import shutil
@@ -26,7 +27,7 @@ dependencies:
 """,
     "values.yaml": """\
 etcd: {nameOverride: etcd, replicas: 1, image: {repository: localhost/synod}, commonLabels: {team: 7}}
-locks: {fullnameOverride: locks, replicas: 1, image: {repository: localhost/synod}, autoReplace: false}
+locks: {fullnameOverride: locks, replicas: 1, image: {repository: localhost/synod}, autoReplace: false, auth: {enabled: false}}
 """,
     "templates/service.yaml": """\
 apiVersion: v1
@@ -72,6 +73,13 @@ class Operator:
     def address(self, service: str) -> str:
         return str(get(self.node, f"service {service}")["spec"]["clusterIP"])
 
+    def password(self, name: str) -> str:
+        """The password that the chart has generated."""
+        return base64.b64decode(get(self.node, f"secret {name}-generated-password")["data"]["password"]).decode()
+
+    def login(self, name: str) -> str:
+        return f"--user root:{self.password(name)}"
+
     @contextmanager
     def writing(self, title: str, replicas: int = 3, name: str = "db", flags: str = "") -> Iterator[Writes]:
         """A step during which a client writes through the Service, until the pods have settled."""
@@ -105,7 +113,7 @@ class Operator:
             kubectl create secret generic {name} --from-file=ca.crt --from-file=tls.crt --from-file=tls.key""")
 
     def uninstall(self, release: str) -> None:
-        self.run(f"helm uninstall {release} --wait && kubectl delete pvc,job -l app.kubernetes.io/instance={release}")
+        self.run(f"helm uninstall {release} --wait && kubectl delete pvc,job,secret -l app.kubernetes.io/instance={release}")
 
 
 def create_volumes(first: Node, nodes: list[Node]) -> None:
@@ -214,7 +222,7 @@ def turn_on_tls(operator: Operator) -> None:
         operator.require_key("db")
 
     with operator.writing("changes of stored values are refused"):
-        for value in ("tls.peerSecret=db-peers", "clusterDomain=example.org", "protocol=multipaxos", "nameOverride=other", "fullnameOverride=other"):
+        for value in ("tls.peerSecret=db-peers", "tls.peerEnabled=true", "clusterDomain=example.org", "protocol=multipaxos", "nameOverride=other", "fullnameOverride=other"):
             operator.require_refusal(f"{UPGRADE} --set {value}", value.partition("=")[0])
     plain_revision = json.loads(operator.run("helm status db -o json"))["version"]
 
@@ -244,7 +252,7 @@ def lose_majority(operator: Operator) -> None:
 def start_from_file(operator: Operator, name: str, flags: str = "") -> None:
     operator.manual("Starting from a snapshot", URL=f"http://{operator.node.address}:8000/{name}")
     operator.await_settled("new", 3)
-    operator.require_key("new", flags=flags)
+    operator.require_key("new", flags=flags or operator.login("new"))
     operator.uninstall("new")
 
 
@@ -299,8 +307,7 @@ def require_login(operator: Operator, command: str) -> None:
 def install_new(operator: Operator) -> None:
     with step("`helm install`"):
         operator.manual("Installing")
-        operator.run("kubectl exec db-0 -- synod put greeting hello")
-        operator.require_key("db")
+        operator.require_key("db", flags=operator.login("db"))
         operator.uninstall("db")
     with step("with a root password, no pod accepts an anonymous put"):
         operator.run(f"kubectl create secret generic root --from-literal=password={PASSWORD}")
@@ -316,9 +323,10 @@ def install_under_parent(operator: Operator) -> None:
         for name, text in PARENT_FILES.items():
             (parent / name).write_text(text)
         operator.run("helm install shop ./shop --wait")
-        operator.run("kubectl exec shop-etcd-0 -- synod put greeting hello")
+        login = operator.login("shop-etcd")
+        operator.run(f"kubectl exec shop-etcd-0 -- synod {login} put greeting hello")
         operator.run("helm upgrade shop ./shop --set etcd.commonLabels.team=8 --wait")
-        operator.require_key("shop-etcd", replicas=1)
+        operator.require_key("shop-etcd", replicas=1, flags=login)
         require(not operator.run("kubectl exec locks-0 -- synod get greeting"), "the two copies are one cluster")
         said = operator.run("if helm upgrade shop ./shop --set locks.fullnameOverride=other 2>&1; then exit 1; fi")
         require("would replace the cluster locks" in said, said)

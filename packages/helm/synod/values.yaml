@@ -13,7 +13,10 @@ fullnameOverride: ""
 commonLabels: {}
 
 auth:
-  # A secret with the password of the user root. With it, no member ever serves a client without a login.
+  # Whether the chart generates a password for the user root. Unset: a new release gets one unless it has tls.clientSecret, and an
+  # existing release keeps what it has. false: clients need no login.
+  enabled: null
+  # Your own secret with that password. With a password, no member ever serves a client without a login.
   rootPasswordSecret: ""
   rootPasswordKey: password
 
@@ -35,13 +38,23 @@ storage:
 resources:
   requests: {cpu: 250m, memory: 128Mi}
 
-# Secrets with tls.crt, tls.key and ca.crt (as cert-manager writes them). Without one, the port speaks plain text.
+# Secrets with tls.crt, tls.key and ca.crt (as cert-manager writes them).
 tls:
-  # For clients, who need a certificate of the same authority.
+  # For clients, who need a certificate of the same CA. Without it, the client port speaks plain text.
   clientSecret: ""
   # For members among themselves. Must name *.NAME-members.NAMESPACE.svc.cluster.local, where NAME is the StatefulSet's.
   # Set it at the installation. To add it later, follow docs/helm.md.
   peerSecret: ""
+  # Whether the chart generates that secret. Unset: a new release gets one, and an existing release keeps what it has. false: plain text.
+  peerEnabled: null
+
+# Lets only the members and the chart's hook reach the peer port.
+networkPolicy:
+  enabled: true
+  # Further sources for the peer port, such as a read replica: [{podSelector: {matchLabels: {app: replica}}}].
+  extraPeers: []
+  # Whether the policy allows all other ports. Unset: unless another policy selects the pods, because it would undo that one.
+  allowClients: null
 
 # With `replicas: 2`, a witness lets either member continue alone (docs/witness.md).
 witness:

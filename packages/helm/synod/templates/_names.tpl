@@ -39,6 +39,19 @@ app.kubernetes.io/name: {{ .Values.nameOverride | default (ternary "synod" .Char
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{- define "synod.podLabels" -}}
+{{ include "synod.selector" . }}
+{{- range $name, $value := mergeOverwrite (dict) (.Values.commonLabels | default dict) (.Values.podLabels | default dict) }}
+{{ $name | quote }}: {{ $value | quote }}
+{{- end }}
+{{- end }}
+
+{{- /* Not the members' labels, which the Services select. */ -}}
+{{- define "synod.hookSelector" -}}
+app.kubernetes.io/name: synod-scale
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
 {{- define "synod.labels" -}}
 {{ include "synod.selector" . }}
 {{- $labels := dict "app.kubernetes.io/version" .Chart.AppVersion "app.kubernetes.io/managed-by" .Release.Service }}
@@ -54,7 +67,7 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
 {{- define "synod.clientScheme" -}}{{ if .Values.tls.clientSecret }}https{{ else }}http{{ end }}{{- end }}
-{{- define "synod.peerScheme" -}}{{ if .Values.tls.peerSecret }}https{{ else }}http{{ end }}{{- end }}
+{{- define "synod.peerScheme" -}}{{ if include "synod.peerSecret" . }}https{{ else }}http{{ end }}{{- end }}
 
 {{- define "synod.image" -}}{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{- end }}
 {{- define "synod.token" -}}{{ .Release.Namespace }}-{{ include "synod.fullname" . }}{{- end }}

@@ -17,24 +17,33 @@ It compares with the existing StatefulSet. A rollback, and a tool that only rend
 
   {{- $protocol := get $old "--protocol" }}
   {{- if and $protocol (ne $protocol .Values.protocol) }}
-    {{- fail (printf "protocol: the members have stored %s, which cannot be changed. Install another release, and copy the keys with `synod make-mirror`" $protocol) }}
+    {{- fail (printf "protocol: the members have stored %s, which cannot be changed. Install another release, and copy the keys with `synod make-mirror`. %s" $protocol (include "synod.discardHint" $name)) }}
   {{- end }}
 
   {{- $oldUrl := get $old "--initial-advertise-peer-urls" }}
   {{- $newUrl := printf "%s://%s:2380" (include "synod.peerScheme" .) (include "synod.host" (dict "pod" "$(POD)" "root" .)) }}
   {{- $staysAlone := and (eq (int $set.spec.replicas) 1) (eq (int .Values.replicas) 1) }}
   {{- if and $oldUrl (ne $oldUrl $newUrl) (not $staysAlone) }}
-    {{- fail (printf "tls.peerSecret or clusterDomain would change the peer URLs from %s to %s, but the members have stored them. See \"Turning on TLS between members\" in docs/helm.md" $oldUrl $newUrl) }}
+    {{- fail (printf "tls.peerSecret, tls.peerEnabled or clusterDomain would change the peer URLs from %s to %s, but the members have stored them. See \"Turning on TLS between members\" in docs/helm.md. %s" $oldUrl $newUrl (include "synod.discardHint" $name)) }}
   {{- end }}
 {{- end }}
 {{- end }}
 
-{{- /* Not empty if the StatefulSet serves, or was stopped with its volumes. An installation that never became ready can be corrected. */ -}}
+{{- /* Not empty if the StatefulSet may have data. A cluster without a quorum has no ready pod, but still has its volumes. */ -}}
 {{- define "synod.hasData" -}}
-{{- if .status.readyReplicas }}true
-{{- else if eq (int .spec.replicas) 0 }}
-  {{- if lookup "v1" "PersistentVolumeClaim" .metadata.namespace (printf "data-%s-0" .metadata.name) }}true{{ end }}
+{{- if or (.status | default dict).readyReplicas (include "synod.hasVolume" .metadata) }}true{{ end }}
 {{- end }}
+
+{{- /* Not empty if a pod of the StatefulSet with this `namespace` and `name` has a bound volume. */ -}}
+{{- define "synod.hasVolume" -}}
+{{- range (lookup "v1" "PersistentVolumeClaim" .namespace "").items }}
+  {{- $isBound := eq (dig "status" "phase" "" .) "Bound" }}
+  {{- if and $isBound (not .metadata.deletionTimestamp) (regexMatch (printf "^data-%s-[0-9]+$" $.name) .metadata.name) }}true{{ end }}
+{{- end }}
+{{- end }}
+
+{{- define "synod.discardHint" -}}
+If the installation has failed and has no data, delete the StatefulSet {{ . }} and its volume claims first
 {{- end }}
 
 {{- /* Refuses a new name for this chart's StatefulSet. Up to 0.5 it had no annotation, so only a release without a parent chart is recognized. */ -}}
@@ -44,7 +53,7 @@ It compares with the existing StatefulSet. A rollback, and a tool that only rend
   {{- $isOfRelease := eq (get $annotations "meta.helm.sh/release-name") $.Release.Name }}
   {{- $path := get $annotations "synod/chart-path" | default "synod/templates" }}
   {{- if and $isOfRelease (eq $path $.Template.BasePath) (include "synod.hasData" .) }}
-    {{- fail (printf "nameOverride or fullnameOverride would replace the cluster %s with an empty one, named %s. Keep the former value" .metadata.name (include "synod.fullname" $)) }}
+    {{- fail (printf "nameOverride or fullnameOverride would replace the cluster %s with an empty one, named %s. Keep the former value. %s" .metadata.name (include "synod.fullname" $) (include "synod.discardHint" .metadata.name)) }}
   {{- end }}
 {{- end }}
 {{- end }}

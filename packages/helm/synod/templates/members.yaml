@@ -6,7 +6,8 @@
 {{- $witness := .Values.witness | default dict -}}
 {{- $witnessTls := and $witness.url $witness.tlsSecret -}}
 {{- $auth := .Values.auth | default dict -}}
-{{- if and $auth.rootPasswordSecret (has .Values.protocol (list "causal" "pow")) }}{{ fail "auth.rootPasswordSecret: causal and pow have no authentication" }}{{ end -}}
+{{- $passwordSecret := include "synod.passwordSecret" . -}}
+{{- $peerSecret := include "synod.peerSecret" . -}}
 {{- if and $witness.url (ne .Values.protocol "raft") }}{{ fail "witness.url needs protocol=raft" }}{{ end -}}
 {{- if and $restore.url (ne .Values.protocol "raft") }}{{ fail "restore.url needs protocol=raft" }}{{ end -}}
 {{- if and $restore.url .Release.IsInstall (ne .Values.clusterState "new") }}{{ fail "restore.url needs clusterState=new" }}{{ end -}}
@@ -17,6 +18,11 @@ kind: StatefulSet
 metadata:
   name: {{ include "synod.name" . }}
   labels: {{- include "synod.labels" . | nindent 4 }}
+    {{- with include "synod.missingSecrets" . }}
+    # This label is invalid on purpose. The API server refuses the StatefulSet and shows the text, so no open cluster is created, and a
+    # running one is not changed. The chart can still be rendered to inspect or lint it.
+    synod/error: {{ . | quote }}
+    {{- end }}
   annotations:
     # Distinguishes several copies of this chart in one release, whatever their names are.
     synod/chart-path: {{ .Template.BasePath | quote }}
@@ -29,10 +35,7 @@ spec:
     matchLabels: {{- include "synod.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "synod.selector" . | nindent 8 }}
-        {{- range $name, $value := mergeOverwrite (dict) (.Values.commonLabels | default dict) (.Values.podLabels | default dict) }}
-        {{ $name | quote }}: {{ $value | quote }}
-        {{- end }}
+      labels: {{- include "synod.podLabels" . | nindent 8 }}
       annotations:
         {{- $scraping := dict "prometheus.io/scrape" "true" "prometheus.io/port" "2381" }}
         {{- range $name, $value := mergeOverwrite $scraping (.Values.podAnnotations | default dict) }}
@@ -111,7 +114,7 @@ spec:
             - --initial-cluster-founder={{ include "synod.fullname" . }}-0
             {{- end }}
             - --initial-cluster-token={{ include "synod.token" . }}
-            {{- if $auth.rootPasswordSecret }}
+            {{- if $passwordSecret }}
             - --root-password-file=/auth/password
             {{- end }}
             {{- if .Values.tls.clientSecret }}
@@ -120,7 +123,7 @@ spec:
             - --trusted-ca-file=/tls/client/ca.crt
             - --client-cert-auth
             {{- end }}
-            {{- if .Values.tls.peerSecret }}
+            {{- if $peerSecret }}
             - --peer-cert-file=/tls/peer/tls.crt
             - --peer-key-file=/tls/peer/tls.key
             - --peer-trusted-ca-file=/tls/peer/ca.crt
@@ -192,13 +195,13 @@ spec:
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/synod}
-            {{- if $auth.rootPasswordSecret }}
+            {{- if $passwordSecret }}
             - {name: root-password, mountPath: /auth, readOnly: true}
             {{- end }}
             {{- if .Values.tls.clientSecret }}
             - {name: client-tls, mountPath: /tls/client, readOnly: true}
             {{- end }}
-            {{- if .Values.tls.peerSecret }}
+            {{- if $peerSecret }}
             - {name: peer-tls, mountPath: /tls/peer, readOnly: true}
             {{- end }}
             {{- if $backupKey }}
@@ -213,16 +216,16 @@ spec:
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-      {{- if or .Values.tls.clientSecret .Values.tls.peerSecret $backupKey $restoreKey $witnessTls $auth.rootPasswordSecret .Values.extraVolumes }}
+      {{- if or .Values.tls.clientSecret $peerSecret $backupKey $restoreKey $witnessTls $passwordSecret .Values.extraVolumes }}
       volumes:
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-        {{- with $auth.rootPasswordSecret }}
+        {{- with $passwordSecret }}
         - name: root-password
           secret:
             secretName: {{ . | quote }}
-            items: [{key: {{ $auth.rootPasswordKey | default "password" | quote }}, path: password}]
+            items: [{key: {{ and $auth.rootPasswordSecret $auth.rootPasswordKey | default "password" | quote }}, path: password}]
         {{- end }}
         {{- with $witnessTls }}
         - {name: witness-tls, secret: {secretName: {{ . | quote }}}}
@@ -236,7 +239,7 @@ spec:
         {{- with .Values.tls.clientSecret }}
         - {name: client-tls, secret: {secretName: {{ . | quote }}}}
         {{- end }}
-        {{- with .Values.tls.peerSecret }}
+        {{- with $peerSecret }}
         - {name: peer-tls, secret: {secretName: {{ . | quote }}}}
         {{- end }}
       {{- end }}

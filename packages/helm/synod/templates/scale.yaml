@@ -1,4 +1,5 @@
 {{- if gt (int .Values.replicas) 0 }}
+{{- $peerSecret := include "synod.peerSecret" . }}
 # Fails if the running members could not work with pods of the new values.
 # Removes members while their pods still run: the StatefulSet stops them all at once, which could cost the quorum.
 apiVersion: batch/v1
@@ -7,16 +8,18 @@ metadata:
   name: {{ include "synod.fullname" . }}-scale
   labels: {{- include "synod.labels" . | nindent 4 }}
   annotations:
+    {{- if and (has "peers" .Values.decided.generated) (not .Values.decided.peersData) }}
+    # This upgrade creates the Secret, after the hook would have needed it.
+    helm.sh/hook: pre-rollback
+    {{- else }}
     helm.sh/hook: pre-upgrade,pre-rollback
+    {{- end }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 1
   template:
     metadata:
-      # Not the members' labels, which the services select.
-      labels:
-        app.kubernetes.io/name: synod-scale
-        app.kubernetes.io/instance: {{ .Release.Name | quote }}
+      labels: {{- include "synod.hookSelector" . | nindent 8 }}
         {{- range $name, $value := .Values.commonLabels }}
         {{ $name | quote }}: {{ $value | quote }}
         {{- end }}
@@ -54,7 +57,7 @@ spec:
           {{- if not (include "synod.automatic" .) }}
           {{- $args = append $args "--check-only" }}
           {{- end }}
-          {{- if .Values.tls.peerSecret }}
+          {{- if $peerSecret }}
           {{- $args = concat $args (list "--peer-cert-file=/tls/peer/tls.crt" "--peer-key-file=/tls/peer/tls.key" "--peer-trusted-ca-file=/tls/peer/ca.crt") }}
           {{- end }}
           args: {{ toJson $args }}
@@ -64,7 +67,7 @@ spec:
             capabilities: {drop: [ALL]}
           resources:
             requests: {cpu: 10m, memory: 32Mi}
-      {{- with .Values.tls.peerSecret }}
+      {{- with $peerSecret }}
           volumeMounts:
             - {name: peer-tls, mountPath: /tls/peer, readOnly: true}
       volumes:
