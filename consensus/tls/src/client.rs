@@ -9,8 +9,8 @@ use rustls::{ClientConfig, Error};
 
 use crate::names::{self, AllowedNames};
 use crate::profile::Purpose;
-use crate::reload::KEEPING_CERTIFICATES;
-use crate::revocation::RevocationFile;
+use crate::reload::{Checks, KEEPING_CERTIFICATES};
+use crate::revocation_file::RevocationFile;
 use crate::rules::{Rules, checks_signatures};
 use crate::trust::Trust;
 use crate::{Reloadable, TlsError, choices, identity};
@@ -44,21 +44,24 @@ impl ClientFiles {
     /// # Errors
     /// One sentence that names the file that cannot be used.
     pub fn open_with_revocations(self, revoked: Option<PathBuf>) -> Result<ClientSide, TlsError> {
-        let revoked = RevocationFile::open(revoked)?;
+        let revoked = RevocationFile::open(revoked, Purpose::Server)?;
         let mut paths: Vec<PathBuf> = self.rules.authorities.iter().cloned().collect();
         if let Some((certificate, key)) = &self.identity {
             paths.extend([certificate.clone(), key.clone()]);
         }
-        Reloadable::new(paths, revoked.source(), KEEPING_CERTIFICATES, move || {
-            self.config(&revoked)
-        })
+        Reloadable::new(
+            paths,
+            Checks::AtHandshakes(revoked.source()),
+            KEEPING_CERTIFICATES,
+            move || self.config(&revoked),
+        )
     }
 
     fn config(&self, revoked: &RevocationFile) -> Result<ClientConfig, TlsError> {
         let trust = if self.trusts_everybody {
             None
         } else {
-            Some(Trust::read(self.rules.authorities.as_deref())?)
+            Some(revoked.read_trust(self.rules.authorities.as_deref())?)
         };
         let verifier =
             ServerVerifier { trust, revoked: revoked.clone(), allowed: self.rules.allowed.clone() };
@@ -82,7 +85,7 @@ impl ClientFiles {
 #[derive(Debug)]
 struct ServerVerifier {
     /// `None` skips the checks of chain, revocation and host name; `allowed` still applies.
-    trust: Option<Trust>,
+    trust: Option<Arc<Trust>>,
     revoked: RevocationFile,
     allowed: AllowedNames,
 }

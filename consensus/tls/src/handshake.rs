@@ -51,8 +51,9 @@ pub async fn accept(
     within: Duration,
 ) -> io::Result<TlsStream> {
     on_handshake_thread(socket, within, move |socket| async move {
-        let acceptor = TlsAcceptor::from(refreshed(config).await);
-        acceptor.accept(socket).await.map(tokio_rustls::TlsStream::from)
+        let (config, connections) = refreshed(config).await;
+        let stream = TlsAcceptor::from(config).accept(socket).await?;
+        Ok(TlsStream::new(stream.into(), connections.as_deref()))
     })
     .await
 }
@@ -72,8 +73,9 @@ pub async fn connect(
         io::Error::other(format!("'{host}' is not a valid host name for a certificate"))
     })?;
     on_handshake_thread(socket, within, move |socket| async move {
-        let connector = TlsConnector::from(refreshed(config).await);
-        connector.connect(name, socket).await.map(tokio_rustls::TlsStream::from)
+        let (config, connections) = refreshed(config).await;
+        let stream = TlsConnector::from(config).connect(name, socket).await?;
+        Ok(TlsStream::new(stream.into(), connections.as_deref()))
     })
     .await
 }
@@ -86,7 +88,7 @@ async fn on_handshake_thread<F>(
     handshake: impl FnOnce(Socket) -> F + Send + 'static,
 ) -> io::Result<TlsStream>
 where
-    F: Future<Output = io::Result<tokio_rustls::TlsStream<Socket>>> + Send + 'static,
+    F: Future<Output = io::Result<TlsStream>> + Send + 'static,
 {
     let work = async move {
         let _permit = PERMITS.acquire().await;
@@ -102,6 +104,6 @@ where
     };
     let done = task.join_next().await.ok_or_else(timed_out)?;
     let mut stream = done.map_err(io::Error::other)?.map_err(explain)?;
-    stream.get_mut().0.move_here()?;
-    Ok(TlsStream(stream))
+    stream.inner.get_mut().0.move_here()?;
+    Ok(stream)
 }

@@ -15,7 +15,7 @@
 //! | `validation` | path validation, by AWS-LC or webpki |
 //! | `provider`, `direct` | the crypto provider; one that needs no provider feature of rustls |
 //! | `profile`, `constraints` | what etcd demands of certificates beyond that |
-//! | `revocation` | revocation lists |
+//! | `revocation`, `revocation_file`, `revocable` | revocation lists; their file; the open connections that a revocation ends |
 //! | `refusal` | why a handshake fails, in sentences |
 //! | `rules` | the settings and signature checks that clients and servers share |
 //! | [`made`] | self-signed certificates (`--auto-tls`) |
@@ -44,7 +44,9 @@ mod provider;
 mod refusal;
 mod reload;
 mod reloader;
+mod revocable;
 mod revocation;
+mod revocation_file;
 mod rules;
 pub mod server;
 pub mod socket;

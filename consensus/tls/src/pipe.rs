@@ -8,6 +8,7 @@ use bytes::BytesMut;
 use rustls::Connection;
 
 use crate::refusal::sentence;
+use crate::revocable::Revocable;
 use crate::socket::{Inner, TlsStream};
 
 /// Bytes that are read from the socket at a time.
@@ -20,6 +21,7 @@ const READ_MAX: usize = 32 * 1024;
 pub struct Pipe {
     socket: Inner,
     session: Mutex<Connection>,
+    revocable: Revocable,
 }
 
 /// Adapts the non-blocking socket to the `Write` trait that rustls needs.
@@ -45,7 +47,7 @@ impl Pipe {
     /// # Errors
     /// If the bytes that were read ahead are not valid TLS, or contain a fatal alert.
     pub fn new(stream: TlsStream) -> io::Result<Pipe> {
-        let (socket, mut session) = match stream.0 {
+        let (socket, mut session) = match stream.inner {
             tokio_rustls::TlsStream::Client(stream) => {
                 let (socket, session) = stream.into_inner();
                 (socket, Connection::from(session))
@@ -64,7 +66,7 @@ impl Pipe {
             }
             session.process_new_packets().map_err(|error| io::Error::other(sentence(&error)))?;
         }
-        Ok(Pipe { socket, session: Mutex::new(session) })
+        Ok(Pipe { socket, session: Mutex::new(session), revocable: stream.revocable })
     }
 
     fn session(&self) -> MutexGuard<'_, Connection> {
@@ -77,6 +79,7 @@ impl Pipe {
     /// # Errors
     /// `WouldBlock` when nothing can be taken; else the socket's.
     pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
+        self.revocable.check()?;
         let mut session = self.session();
         let mut taken = 0;
         loop {
@@ -122,7 +125,11 @@ impl Pipe {
             if read > 0 {
                 return Ok(read);
             }
-            self.socket.readable().await?;
+            tokio::select! {
+                biased;
+                error = self.revocable.revoked() => return Err(error),
+                readable = self.socket.readable() => readable?,
+            }
             let mut arrived = vec![0; READ_MAX];
             match self.socket.try_read(&mut arrived) {
                 Ok(0) => return Ok(0),

@@ -2,15 +2,18 @@
 //!
 //! After the first load, only a [`Reloader`] touches the files. A handshake has them checked before
 //! it begins ([`refreshed`]), so a new certificate or revocation applies to the next connection.
+//! Revocation lists are also checked periodically, for the sake of open connections.
 
 use std::any::Any;
 use std::marker::PhantomData;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
 
 use crate::TlsError;
 use crate::fingerprint::Fingerprint;
 use crate::reloader::Reloader;
+use crate::revocable::OpenConnections;
 
 /// The value of a [`Source`]. Its type is erased, so that one list can hold all sources.
 type Value = dyn Any + Send + Sync;
@@ -33,8 +36,21 @@ pub(crate) struct Source {
     /// It is never locked during a file call.
     cache: Arc<Mutex<Cache>>,
     reloader: Reloader,
-    /// The revocation lists that a handshake with this value consults.
-    revocations: Option<Arc<Source>>,
+    revocations: Option<Revocations>,
+}
+
+/// When the files of a source are checked for changes.
+pub(crate) enum Checks {
+    /// Before each handshake, together with the revocation lists that the handshake consults.
+    AtHandshakes(Option<Revocations>),
+    /// Also after each such pause.
+    Every(Duration),
+}
+
+/// A file of revocation lists, and the connections that it applies to.
+pub(crate) struct Revocations {
+    pub(crate) file: Arc<Source>,
+    pub(crate) connections: Arc<OpenConnections>,
 }
 
 struct Cache {
@@ -54,7 +70,7 @@ impl<T: Send + Sync + 'static> Reloadable<T> {
     /// The error that `load` returns; or if no thread can be started.
     pub(crate) fn new(
         paths: Vec<PathBuf>,
-        revocations: Option<Arc<Source>>,
+        checks: Checks,
         warning: &'static str,
         load: impl Fn() -> Result<T, TlsError> + Send + 'static,
     ) -> Result<Reloadable<T>, TlsError> {
@@ -85,7 +101,11 @@ impl<T: Send + Sync + 'static> Reloadable<T> {
                 }
             }
         };
-        let reloader = Reloader::start(paths, check).map_err(|error| {
+        let (pause, revocations) = match checks {
+            Checks::AtHandshakes(revocations) => (None, revocations),
+            Checks::Every(pause) => (Some(pause), None),
+        };
+        let reloader = Reloader::start(paths, pause, check).map_err(|error| {
             TlsError::new(format!("cannot start the thread that reloads certificates: {error}"))
         })?;
         let source = Arc::new(Source { cache, reloader, revocations });
@@ -134,17 +154,21 @@ impl Cache {
 }
 
 /// Has the files behind a [current](Reloadable::current) configuration checked, including its
-/// revocation lists, and returns the configuration that results. Any other configuration is
-/// returned unchanged.
-pub(crate) async fn refreshed<T: Send + Sync + 'static>(config: Arc<T>) -> Arc<T> {
+/// revocation lists. Returns the configuration that results, and the connections to which those lists
+/// apply. Any other configuration is returned unchanged.
+pub(crate) async fn refreshed<T: Send + Sync + 'static>(
+    config: Arc<T>,
+) -> (Arc<T>, Option<Arc<OpenConnections>>) {
     let found = sources().into_iter().find(|source| lock(&source.cache).has_loaded(&config));
-    let Some(source) = found else { return config };
+    let Some(source) = found else { return (config, None) };
     let own = source.reloader.check();
     if let Some(revocations) = &source.revocations {
-        revocations.reloader.check().await;
+        revocations.file.reloader.check().await;
     }
     own.await;
-    lock(&source.cache).value()
+    let connections = source.revocations.as_ref().map(|lists| lists.connections.clone());
+    let config = lock(&source.cache).value();
+    (config, connections)
 }
 
 /// Has all files of this process checked. The checks run concurrently.

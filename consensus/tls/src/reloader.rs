@@ -1,7 +1,7 @@
 //! The thread that checks a set of files for changes.
 //!
 //! The files may be on a network mount, where any call can hang. So each set has a thread of its
-//! own, and nobody waits long for it. It checks only on request: an idle process touches no file.
+//! own, and nobody waits long for it. It checks only on request, unless it was given a pause.
 
 use std::io;
 use std::path::PathBuf;
@@ -32,9 +32,11 @@ struct RunningCheck {
 }
 
 impl Reloader {
-    /// Starts the thread, which calls `check` once for all requests that have gathered.
+    /// Starts the thread, which calls `check` once for all requests that have gathered, and
+    /// after each `pause` without a request.
     pub(crate) fn start(
         paths: Vec<PathBuf>,
+        pause: Option<Duration>,
         mut check: impl FnMut() + Send + 'static,
     ) -> io::Result<Reloader> {
         let (requests, incoming) = mpsc::channel();
@@ -42,8 +44,12 @@ impl Reloader {
         let shared = running.clone();
         let set_running = move |now| *shared.lock().unwrap_or_else(PoisonError::into_inner) = now;
         std::thread::Builder::new().name("certificates".to_owned()).spawn(move || {
-            while let Ok(first) = incoming.recv() {
-                let gathered: Vec<_> = incoming.try_iter().chain([first]).collect();
+            loop {
+                let first = match incoming.recv_timeout(pause.unwrap_or(Duration::MAX)) {
+                    Err(mpsc::RecvTimeoutError::Disconnected) => return,
+                    received => received.ok(),
+                };
+                let gathered: Vec<_> = incoming.try_iter().chain(first).collect();
                 set_running(Some(RunningCheck { began: Instant::now(), is_reported: false }));
                 check();
                 set_running(None);

@@ -10,8 +10,8 @@ use rustls::{DistinguishedName, Error, ServerConfig};
 
 use crate::names::AllowedNames;
 use crate::profile::Purpose;
-use crate::reload::KEEPING_CERTIFICATES;
-use crate::revocation::RevocationFile;
+use crate::reload::{Checks, KEEPING_CERTIFICATES};
+use crate::revocation_file::RevocationFile;
 use crate::rules::{Rules, checks_signatures};
 use crate::trust::Trust;
 use crate::{Reloadable, TlsError, choices, identity};
@@ -42,10 +42,13 @@ impl ServerFiles {
     pub fn open(self) -> Result<ServerSide, TlsError> {
         let mut paths = vec![self.certificate.clone(), self.key.clone()];
         paths.extend(self.rules.authorities.clone());
-        let revoked = RevocationFile::open(self.revoked.clone())?;
-        Reloadable::new(paths, revoked.source(), KEEPING_CERTIFICATES, move || {
-            self.config(&revoked)
-        })
+        let revoked = RevocationFile::open(self.revoked.clone(), Purpose::Client)?;
+        Reloadable::new(
+            paths,
+            Checks::AtHandshakes(revoked.source()),
+            KEEPING_CERTIFICATES,
+            move || self.config(&revoked),
+        )
     }
 
     fn config(&self, revoked: &RevocationFile) -> Result<ServerConfig, TlsError> {
@@ -55,7 +58,7 @@ impl ServerFiles {
             .map_err(choices::misfit)?;
         let builder = if self.asks_clients {
             builder.with_client_cert_verifier(Arc::new(ClientVerifier {
-                trust: Trust::read(self.rules.authorities.as_deref())?,
+                trust: revoked.read_trust(self.rules.authorities.as_deref())?,
                 revoked: revoked.clone(),
                 allowed: self.rules.allowed.clone(),
             }))
@@ -75,7 +78,7 @@ impl ServerFiles {
 /// Checks clients' certificates.
 #[derive(Debug)]
 struct ClientVerifier {
-    trust: Trust,
+    trust: Arc<Trust>,
     revoked: RevocationFile,
     allowed: AllowedNames,
 }

@@ -9,6 +9,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 
 use crate::names;
+use crate::revocable::{OpenConnections, Revocable};
 
 /// The size of one read. TLS asks for a few thousand bytes at a time, and each read costs a system
 /// call.
@@ -231,29 +232,44 @@ impl AsyncWrite for Socket {
 }
 
 /// A connection after its handshake. Written bytes may stay in its buffer, however few they are, so
-/// the caller must flush.
+/// the caller must flush. Reads and writes fail once the other side's certificate is revoked.
 #[derive(Debug)]
-pub struct TlsStream(pub(crate) tokio_rustls::TlsStream<Socket>);
+pub struct TlsStream {
+    pub(crate) inner: tokio_rustls::TlsStream<Socket>,
+    pub(crate) revocable: Revocable,
+}
 
 impl TlsStream {
+    /// `connections` are those to which the revocation lists of the handshake apply, if it had any.
+    pub(crate) fn new(
+        inner: tokio_rustls::TlsStream<Socket>,
+        connections: Option<&OpenConnections>,
+    ) -> TlsStream {
+        let revocable = match (connections, inner.get_ref().1.peer_certificates()) {
+            (Some(connections), Some(chain)) => connections.add(chain),
+            _ => Revocable::default(),
+        };
+        TlsStream { inner, revocable }
+    }
+
     /// The common name in the certificate that the other side has shown, if it has.
     #[must_use]
     pub fn common_name(&self) -> Option<String> {
-        let shown = self.0.get_ref().1.peer_certificates()?;
+        let shown = self.inner.get_ref().1.peer_certificates()?;
         names::common_name(shown.first()?)
     }
 
     /// The hosts that the other side's certificate is for; none if it has shown no certificate.
     #[must_use]
     pub fn hosts(&self) -> Option<(Vec<String>, Vec<std::net::IpAddr>)> {
-        let shown = self.0.get_ref().1.peer_certificates()?;
+        let shown = self.inner.get_ref().1.peer_certificates()?;
         Some(names::hosts(shown.first()?))
     }
 
     /// The socket below.
     #[must_use]
     pub fn socket(&self) -> &Socket {
-        self.0.get_ref().0
+        self.inner.get_ref().0
     }
 }
 
@@ -263,8 +279,9 @@ impl AsyncRead for TlsStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.revocable.check_and_wake(context)?;
         // In TLS 1.3 a client learns only here that its certificate was refused.
-        Pin::new(&mut self.0).poll_read(context, buffer).map_err(crate::refusal::explain)
+        Pin::new(&mut self.inner).poll_read(context, buffer).map_err(crate::refusal::explain)
     }
 }
 
@@ -274,7 +291,8 @@ impl AsyncWrite for TlsStream {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(context, bytes)
+        self.revocable.check()?;
+        Pin::new(&mut self.inner).poll_write(context, bytes)
     }
 
     fn poll_write_vectored(
@@ -282,18 +300,20 @@ impl AsyncWrite for TlsStream {
         context: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write_vectored(context, parts)
+        self.revocable.check()?;
+        Pin::new(&mut self.inner).poll_write_vectored(context, parts)
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.0.is_write_vectored()
+        self.inner.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(context)
+        self.revocable.check()?;
+        Pin::new(&mut self.inner).poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(context)
+        Pin::new(&mut self.inner).poll_shutdown(context)
     }
 }

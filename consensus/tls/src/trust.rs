@@ -64,6 +64,22 @@ impl Trust {
         self.verify_with::<ParsedCertificate<'_>>(leaf, intermediates, purpose, revoked, now)
     }
 
+    /// Returns whether [`Trust::verify`] would refuse a chain as revoked. It searches for a path only
+    /// if the lists name a certificate that the path may have.
+    pub(crate) fn is_revoked(
+        &self,
+        chain: &[CertificateDer<'_>],
+        purpose: Purpose,
+        revoked: &RevokedSerials,
+        at: UnixTime,
+    ) -> bool {
+        let Some((leaf, intermediates)) = chain.split_first() else { return false };
+        let mut all =
+            chain.iter().chain(&self.certificates).filter_map(|der| x509::parse(der).ok());
+        all.any(|certificate| revoked.has_serial(&certificate))
+            && self.verify(leaf, intermediates, purpose, revoked, at) == Err(Refusal::Revoked)
+    }
+
     /// As [`Trust::verify`] with the validator `C`, so that tests can compare the validators.
     fn verify_with<'a, C: Certificate<'a>>(
         &'a self,
