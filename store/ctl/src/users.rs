@@ -148,6 +148,7 @@ pub(super) async fn user(connection: &Connection, user: &User) -> Result<ExitCod
         }
         User::Passwd { name, interactive } => {
             let password = if *interactive { ask_twice(name)? } else { ask("")? };
+            check_not_empty(&password)?;
             let request = pb::AuthUserChangePasswordRequest {
                 name: name.clone(),
                 password,
@@ -192,12 +193,24 @@ fn new_user(
     if name.is_empty() {
         bail!("the user's name is empty");
     }
+    if !no_password {
+        check_not_empty(&password)?;
+    }
     Ok(pb::AuthUserAddRequest {
         name: name.to_owned(),
         password,
         options: Some(UserAddOptions { no_password }),
         hashed_password: String::new(),
     })
+}
+
+/// Refuses an empty password, which usually comes from a variable that is not set. etcdctl sends it,
+/// and nobody can then log in as that user.
+fn check_not_empty(password: &str) -> Result<()> {
+    if password.is_empty() && !Style::get().is_etcdctl {
+        bail!("the password is empty; `user add --no-password` creates a user without one");
+    }
+    Ok(())
 }
 
 /// Runs `user get`: prints the user's roles, and with `detail` their permissions too.

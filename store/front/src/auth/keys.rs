@@ -66,7 +66,7 @@ impl Method {
             Method::Hmac(algorithm) => {
                 let secret =
                     std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
-                if secret.is_empty() {
+                if secret.trim_ascii().is_empty() {
                     return Err(format!("{}: the shared secret is empty", path.display()));
                 }
                 Ok(Signer::Hmac(hmac::Key::new(algorithm, &secret)))

@@ -163,7 +163,15 @@ impl Service {
             return Err(OpError::UserEmpty.into());
         }
         let no_password = request.options.is_some_and(|options| options.no_password);
-        let password = if no_password {
+        // An empty password usually comes from a variable that is not set. etcd's clients expect
+        // that such a user is added, so it gets no hash, and no login matches. For root, that would
+        // lock the operator out as soon as authentication is enabled.
+        let is_empty = request.password.is_empty() && request.hashed_password.is_empty();
+        if is_empty && !no_password && request.name == ROOT {
+            let why = "synod: the password of root is empty; give one, or use --no-password";
+            return Err(Status::new(Code::InvalidArgument, why));
+        }
+        let password = if no_password || is_empty {
             Bytes::new()
         } else {
             self.hash_of(request.password, &request.hashed_password).await?

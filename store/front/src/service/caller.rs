@@ -58,11 +58,27 @@ struct AuthenticatedUser {
 /// How a user was identified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Proof {
-    /// By a simple token or a certificate. Both outlast a change of roles, and the user's current
-    /// permissions apply. The revision in `caller` is 0 and unused.
-    Current,
-    /// By a JSON Web Token. As in etcd, any change of users or roles outdates it.
-    AtRevision,
+    /// By a certificate. The user's current permissions apply, and the revision in `caller` is 0 and
+    /// unused.
+    Certificate,
+    /// By a simple token, which was valid at the revision in `caller`. The user's current permissions
+    /// apply.
+    SimpleToken,
+    /// By a JSON Web Token. As in etcd, any change of users or roles ends its access to keys.
+    SignedToken,
+}
+
+impl AuthenticatedUser {
+    /// Refuses a token that is older than its user's password. A call may wait for long, so this is
+    /// checked again with each permission.
+    fn check_token(&self, store: &Store) -> Result<(), OpError> {
+        let has_ended = || store.has_token_ended(&self.caller.name, self.caller.revision);
+        match self.proof {
+            Proof::SimpleToken if has_ended() => Err(OpError::TokenInvalid),
+            Proof::SignedToken if has_ended() => Err(OpError::AuthRevisionOld),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// What a method demands of its caller.
@@ -157,12 +173,13 @@ impl Requester {
     }
 
     /// Returns the user, with the auth revision for which its proof is valid.
-    fn current(&self, auth: &Auth) -> Result<Caller, OpError> {
+    fn current(&self, store: &Store) -> Result<Caller, OpError> {
         let Some(identified) = &self.user else { return Err(OpError::UserEmpty) };
+        identified.check_token(store)?;
         let AuthenticatedUser { caller, proof } = &**identified;
         let revision = match proof {
-            Proof::Current => auth.revision(),
-            Proof::AtRevision => caller.revision,
+            Proof::Certificate | Proof::SimpleToken => store.auth().revision(),
+            Proof::SignedToken => caller.revision,
         };
         Ok(Caller { name: caller.name.clone(), revision })
     }
@@ -179,14 +196,16 @@ impl Requester {
         if !store.is_guarded() {
             return Ok(());
         }
-        let caller = self.current(store.auth())?;
+        let caller = self.current(store)?;
         permits(store.auth(), &caller)
     }
 
     /// Returns the owner to record in this user's watches, so that they can end when it loses its
-    /// permission.
+    /// permission or its token.
     pub(super) fn owner(&self) -> Option<WatchOwner> {
-        self.user.as_ref().map(|identified| WatchOwner::from(&identified.caller.name[..]))
+        let AuthenticatedUser { caller, proof } = &**self.user.as_ref()?;
+        let token_revision = (*proof != Proof::Certificate).then_some(caller.revision);
+        Some(WatchOwner { name: caller.name.as_str().into(), token_revision })
     }
 }
 
@@ -273,6 +292,9 @@ impl Service {
             Some(token) => self.user_of_token(token).ok_or(OpError::TokenInvalid)?,
             None => self.user_of_certificate(metadata).ok_or(OpError::UserEmpty)?,
         };
+        if user.proof == Proof::SignedToken {
+            user.check_token(&self.backend.store().read())?;
+        }
         metadata.origin.identify(&user.caller.name);
         Ok(Requester { user: Some(Arc::new(user)), client: metadata.origin.client() })
     }
@@ -282,11 +304,11 @@ impl Service {
         match &self.options.auth.tokens {
             TokenKind::Disabled => None,
             TokenKind::Jwt(jwt) => {
-                Some(AuthenticatedUser { caller: jwt.verify(token)?, proof: Proof::AtRevision })
+                Some(AuthenticatedUser { caller: jwt.verify(token)?, proof: Proof::SignedToken })
             }
             TokenKind::Simple { ttl } => Some(AuthenticatedUser {
                 caller: self.user_of_simple_token(token, *ttl)?,
-                proof: Proof::Current,
+                proof: Proof::SimpleToken,
             }),
         }
     }
@@ -298,7 +320,7 @@ impl Service {
             return None;
         }
         let caller = Caller { name: name.clone(), revision: 0 };
-        Some(AuthenticatedUser { caller, proof: Proof::Current })
+        Some(AuthenticatedUser { caller, proof: Proof::Certificate })
     }
 
     /// Looks up the user of a simple token. As in etcd, each use restarts the token's `ttl` on this
@@ -308,7 +330,7 @@ impl Service {
         let digest = digest(letters);
         let store = self.backend.store().read();
         let name = store.tokens().user(&digest, self.auth_seconds(), ttl.as_secs())?.to_owned();
-        Some(Caller { name, revision: 0 })
+        Some(Caller { name, revision: store.auth().revision() })
     }
 
     /// Checks an operation against this member's users and roles, and signs it with its user.
@@ -317,7 +339,7 @@ impl Service {
         if !store.is_guarded() {
             return Ok(op.clone());
         }
-        let mut caller = who.current(store.auth())?;
+        let mut caller = who.current(&store)?;
         // As in etcd, these accept a JSON Web Token from before the last change of users or roles.
         let accepts_old_token = match op {
             Op::LeaseGrant { .. } => store.auth().state().users.contains_key(&caller.name),
@@ -333,10 +355,13 @@ impl Service {
 
     /// Checks and signs an operation, also on a member that lags behind.
     ///
-    /// A stale approval is harmless, because the operation is checked again when it is applied. A
-    /// stale refusal would be final, so it is confirmed after a read barrier.
+    /// A stale refusal would be final, so it is confirmed after a read barrier. A stale approval of
+    /// access to keys is harmless, because the store checks the auth revision when it applies the
+    /// operation. For administration it checks only the role, so those operations wait for a read
+    /// barrier too: otherwise a member that lags behind would accept a token that has ended.
     pub(super) async fn sign(&self, who: &Requester, op: &Op) -> Result<Op, Status> {
-        if let Ok(signed) = self.sign_locally(who, op) {
+        let administers = matches!(op, Op::Auth(_) | Op::Compact { .. } | Op::PrefixQuota { .. });
+        if !administers && let Ok(signed) = self.sign_locally(who, op) {
             return Ok(signed);
         }
         self.read_barrier_if_any().await?;

@@ -148,7 +148,12 @@ impl Service {
         };
         self.send_leader(outbox, revision, kv).await;
         let watcher = self.open_internal_watch();
-        self.backend.store().write().hub().create_for(who.owner().as_ref(), watcher.stream, &watch);
+        {
+            // The send may have waited for the client, and the user may have lost its access since.
+            let mut store = self.backend.store().write();
+            who.check(&store, |auth, caller| auth.watch(caller, &watch))?;
+            store.hub().create_for(who.owner().as_ref(), watcher.stream, &watch);
+        }
         loop {
             let WatchOutput::Events { revision, batches, .. } = watcher.next().await else {
                 return Ok(());

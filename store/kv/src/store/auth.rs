@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 
 use super::Store;
 use crate::auth::tokens::Tokens;
-use crate::auth::{Auth, AuthOp, AuthState, Caller, Touch};
+use crate::auth::{Auth, AuthOp, AuthState, Caller, Directory, Touch};
 use crate::error::OpError;
 use crate::op::{Op, OpReply, Signed, Source};
 use crate::watch::WatchOwner;
@@ -27,6 +27,14 @@ impl Store {
     #[must_use]
     pub fn tokens(&self) -> &Tokens {
         &self.directory.tokens
+    }
+
+    /// Whether a token that was issued to `user` at the auth revision `issued` has ended, because the
+    /// password has changed or the user was deleted. Members may differ in this, so no applied
+    /// operation may depend on it.
+    #[must_use]
+    pub fn has_token_ended(&self, user: &str, issued: u64) -> bool {
+        self.directory.password_ages.has_ended(&self.directory.auth, user, issued)
     }
 
     /// The logged-in users, to expire logins.
@@ -82,19 +90,24 @@ impl Store {
         Ok(OpReply::Done)
     }
 
-    /// Cancels the watchers whose users may no longer read the watched keys. Permissions are not
-    /// checked for each event, so such a watcher would keep revealing values.
+    /// Cancels the watchers whose users may no longer read the watched keys, or whose tokens have
+    /// ended. Neither is checked for each event, so such a watcher would keep revealing values.
     fn revoke_watchers(&mut self) {
-        let auth = &self.directory.auth;
-        if auth.is_enabled() {
-            self.hub.revoke(|owner, key, range_end| {
-                // Uses the current auth revision, or every change would cancel every watcher.
-                let caller = Caller {
-                    name: owner.map(|owner: &WatchOwner| owner.to_string()).unwrap_or_default(),
-                    revision: auth.revision(),
-                };
-                auth.touch(&caller, Touch::Read, key, range_end)
-            });
+        let Directory { auth, password_ages, .. } = &self.directory;
+        if !auth.is_enabled() {
+            return;
         }
+        self.hub.revoke(|owner, key, range_end| {
+            let Some(WatchOwner { name, token_revision }) = owner else {
+                return Err(OpError::UserEmpty);
+            };
+            // Uses the current auth revision, or every change would cancel every watcher.
+            let caller = Caller { name: name.to_string(), revision: auth.revision() };
+            auth.touch(&caller, Touch::Read, key, range_end)?;
+            if token_revision.is_some_and(|issued| password_ages.has_ended(auth, name, issued)) {
+                return Err(OpError::TokenInvalid);
+            }
+            Ok(())
+        });
     }
 }

@@ -1,13 +1,20 @@
-//! The owners of watchers, while authentication is enabled: a user who loses a permission loses its
-//! watchers.
+//! The owners of watchers, while authentication is enabled: a user who loses a permission, or
+//! whose token ends, loses its watchers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::stream::WatcherId;
 
-/// A user's name.
-pub type WatchOwner = Arc<str>;
+/// The user who has created a watcher.
+#[derive(Clone, Debug)]
+pub struct WatchOwner {
+    /// The user's name.
+    pub name: Arc<str>,
+    /// An auth revision at which the user's token was valid. It is `None` if a certificate has
+    /// identified the user, which does not depend on the password.
+    pub token_revision: Option<u64>,
+}
 
 /// The owners of watchers; a watcher that is not here has none.
 #[derive(Debug, Default)]

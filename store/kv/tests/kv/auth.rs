@@ -201,7 +201,8 @@ fn users_travel_with_snapshots() {
 fn watchers_lose_what_is_revoked() {
     let mut store = guarded();
     let stream = store.hub().open_stream();
-    let (u, root): (WatchOwner, WatchOwner) = ("u".into(), "root".into());
+    let [u, root] =
+        ["u", "root"].map(|name| WatchOwner { name: name.into(), token_revision: None });
     let request = |key: &'static str, range_end: &'static str| WatchRequest {
         key: key.into(),
         range_end: range_end.into(),
