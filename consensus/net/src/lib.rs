@@ -9,6 +9,7 @@
 //! | [`Supplier`] | connections that an application supplies in place of sockets |
 //! | [`connect`] | the one connector: lookups, racing addresses, and time limits |
 //! | [`http`] | an HTTP/1.1 client |
+//! | [`browser`] | requests from the pages of other sites |
 //! | [`descriptors`] | how many connections each kind of port may have |
 //! | [`threads`] | starting and joining threads without a panic or an endless wait |
 //! | [`Histogram`], [`Throttle`], [`priority`] | latency metrics, rate-limited logging, and thread priority |
@@ -17,6 +18,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may block"))]
 
 mod address;
+pub mod browser;
 pub mod connect;
 pub mod descriptors;
 mod histogram;

@@ -1,6 +1,5 @@
 //! A member's flags, which `serve` takes, and the commands that create a data directory take, too.
 
-use std::env::VarError;
 use std::ffi::OsString;
 
 use synod_front::flag_values::ConfigError;
@@ -15,9 +14,9 @@ pub const DIRECTORY_SUFFIX: &str = "synod";
 /// If a flag is unknown or lacks its value.
 pub fn read(arguments: &[String]) -> Result<Invocation, ConfigError> {
     // Ignoring one of these like any other unreadable variable would leave the store open.
-    for name in ["ETCD_ROOT_PASSWORD", "ETCD_ROOT_PASSWORD_FILE"] {
-        if let Err(VarError::NotUnicode(_)) = std::env::var(name) {
-            return Err(ConfigError::new(format!("{name} is not UTF-8")));
+    for (name, value) in std::env::vars_os() {
+        if value.to_str().is_none() && name.to_str().is_some_and(config::is_protecting_variable) {
+            return Err(ConfigError::new(format!("{} is not UTF-8", name.display())));
         }
     }
     config::parse(arguments, std::env::vars_os().filter_map(text))

@@ -48,6 +48,9 @@ pub struct Options {
     /// Require client certificates from these CAs
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     trusted_ca_file: Option<PathBuf>,
+    /// Origins of the web pages that may call the proxy, such as https://app.example
+    #[arg(long, value_delimiter = ',', value_name = "ORIGIN")]
+    cors: Vec<String>,
     /// Seconds without agreement after which a request is sent to the next member, too
     #[arg(long, default_value_t = 0.5, value_name = "SECONDS")]
     retry_after: f64,
@@ -111,17 +114,22 @@ fn settings(target: &Target, options: &Options) -> Result<Settings> {
     for text in &options.listen_client_urls {
         listen.push(Address::parse_with_any_port("listen-client-urls", text)?);
     }
-    if options.trusted_ca_file.is_some() && !listen.iter().any(|address| address.scheme.is_tls()) {
-        bail!(
-            "--trusted-ca-file needs TLS, and would restrict nothing: listen at https://, or remove it"
-        );
+    if !listen.iter().any(|address| address.scheme.is_tls()) {
+        if options.trusted_ca_file.is_some() {
+            bail!(
+                "--trusted-ca-file needs TLS, and would restrict nothing: listen at https://, or remove it"
+            );
+        }
+        if options.cert_file.is_some() {
+            bail!("--cert-file needs https:// in --listen-client-urls");
+        }
     }
     let members_tls = if has_tls { Some(target.security.open()?) } else { None };
     Ok(Settings {
         endpoints,
         members_tls,
         clients_tls,
-        access: Access::new(Vec::new(), Vec::new()),
+        access: Access::new(Vec::new(), options.cors.clone()),
         keys: options.pbft_peers_keys.clone(),
         listen,
         patience: duration("command-timeout", target.command_timeout)?,

@@ -142,11 +142,10 @@ fn commands_present_and_explain_certificates() {
     }
 }
 
-/// Members with generated certificates form a cluster although --peer-client-cert-auth is set, and
-/// warn of it.
+/// Members with generated certificates form a cluster.
 #[test]
-fn generated_certificates_drop_the_demand_for_certificates() {
-    let cluster = Cluster::prepare(2, &["--peer-auto-tls", "--peer-client-cert-auth"]);
+fn generated_certificates_form_a_cluster() {
+    let cluster = Cluster::prepare(2, &["--peer-auto-tls"]);
     for member in &cluster.members {
         let is_peer =
             |flag: &String| flag.contains("peer-urls") || flag.starts_with("--initial-cluster=");
@@ -159,7 +158,7 @@ fn generated_certificates_drop_the_demand_for_certificates() {
         member.start();
     }
     cluster.await_ready();
-    assert!(cluster.members[0].log().contains("--peer-client-cert-auth has no effect"));
+    cluster.members[0].client().put("key", "value").expect("a put");
 }
 
 /// Members get their certificates before they listen with TLS: they serve, warn, and report when

@@ -7,6 +7,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
 use super::{Inbound, OPENING_MAX, STALL_MAX};
+use crate::browser;
 
 /// Bytes of an HTTP request's head on the peer port.
 const HEAD_BYTES_MAX: usize = 32 << 10;
@@ -24,6 +25,12 @@ tokio::task_local! {
 #[must_use]
 pub fn page_caller() -> Option<String> {
     CALLER.try_with(String::clone).ok()
+}
+
+/// Returns the value of a header in the head of a request.
+fn header<'a>(head: &'a str, name: &str) -> Option<&'a str> {
+    let mut fields = head.lines().skip(1).filter_map(|line| line.split_once(':'));
+    fields.find(|(field, _)| field.eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
 }
 
 /// Answers one request and closes the connection. `head` has the bytes that were read already.
@@ -45,17 +52,16 @@ pub(super) async fn answer(
         Ok::<bool, io::Error>(true)
     };
     let is_complete = timeout(OPENING_MAX, reading).await??;
-    let line = head[..].split(|byte| *byte == b'\r').next().unwrap_or_default();
-    let line = String::from_utf8_lossy(line).into_owned();
+    let head = String::from_utf8_lossy(&head);
+    let line = head.split('\r').next().unwrap_or_default();
     let mut words = line.split(' ');
     let method = words.next().unwrap_or_default();
     let target = words.next().unwrap_or_default();
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
-    // A browser names the page on whose behalf it sends a POST. Members send no such header.
-    let is_from_browser = head.windows(9).any(|nine| nine.eq_ignore_ascii_case(b"\r\norigin:"));
+    let is_from_a_page = browser::is_from_a_page(method, |name| header(&head, name));
     let (status, body) = match (is_complete, method, inbound.page(path, query)) {
         (false, _, _) => ("431 Request Header Fields Too Large", String::new()),
-        (_, "POST", _) if is_from_browser => ("403 Forbidden", "Forbidden\n".to_owned()),
+        _ if is_from_a_page => ("403 Forbidden", "Forbidden\n".to_owned()),
         (_, "POST", Some(page)) if path == MEMBERSHIP_PATH => {
             ("200 OK", CALLER.scope(remote.to_owned(), page).await)
         }

@@ -7,6 +7,7 @@ mod units;
 mod urls;
 
 pub use ids::{added_member_id, first_eight};
+pub(crate) use secrets::for_strangers;
 pub use secrets::without_secrets;
 pub use synod_net::{Address, ConfigError, Place, Scheme};
 pub use units::{boolean, duration, integer};

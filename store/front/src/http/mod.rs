@@ -84,15 +84,23 @@ pub(crate) async fn route(front: &Front, request: Request<impl Upload>) -> Respo
     }
     let origin = request.headers().get(header::ORIGIN).cloned();
     let is_head = request.method() == http::Method::HEAD && request.version() == Version::HTTP_2;
-    let mut response = match front.access.answer(&request) {
-        Some(answer) => answer,
-        None => route_http(front, request).await,
+    let mut response = match front.access.refuse(&request, front.service.backend()) {
+        Some(refusal) => refusal,
+        None => {
+            let is_preflight = request.method() == http::Method::OPTIONS;
+            let mut response = if is_preflight {
+                Response::new(Body::empty())
+            } else {
+                route_http(front, request).await
+            };
+            front.access.add_cors_headers(origin, response.headers_mut());
+            response
+        }
     };
     if is_head {
         // For HTTP/1, hyper omits the body.
         *response.body_mut() = Body::empty();
     }
-    front.access.add_cors_headers(origin, response.headers_mut());
     if let Some(date) = date(SystemTime::now()) {
         response.headers_mut().insert(header::DATE, date);
     }

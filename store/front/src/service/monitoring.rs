@@ -108,8 +108,7 @@ impl Service {
     #[must_use]
     pub fn variables(&self) -> serde_json::Value {
         let status = self.backend.status();
-        // The page needs no login, so secret flags are redacted.
-        let command = crate::flag_values::without_secrets(std::env::args());
+        let command = crate::flag_values::for_strangers(std::env::args());
         serde_json::json!({
             "cmdline": command,
             "raft.status": {

@@ -40,7 +40,7 @@ pub(crate) fn requested_method<T>(front: &Front, request: &Request<T>) -> Option
 /// POST that [`serve`](super::serve) passes to the gateway.
 pub(crate) fn handshake(front: &Front, request: &mut Request<()>) -> Response<Body> {
     if let Some(refusal) =
-        front.access.refuse_websocket(request).or_else(|| refuse_invalid(request))
+        front.access.refuse(request, front.service.backend()).or_else(|| refuse_invalid(request))
     {
         return refusal;
     }

@@ -279,7 +279,7 @@ async fn figures() {
     assert_eq!(get(served.address, "/nope").await.status, 404);
 }
 
-/// Requests for other hosts are refused, other origins get no permission, and CORS preflights are
+/// Requests for other hosts are refused, and so are other origins, and CORS preflights are
 /// answered.
 #[tokio::test]
 async fn hosts_and_origins() {
@@ -295,7 +295,7 @@ async fn hosts_and_origins() {
     assert!(allowed.head.contains("access-control-allow-origin: https://good.example"));
     assert!(allowed.head.contains("access-control-allow-methods: post, get, options, put, delete"));
     let foreign = call("OPTIONS", &[("origin", "https://evil.example")]).await;
-    assert!(!foreign.head.contains("access-control"));
+    assert!(foreign.status == 403 && !foreign.head.contains("access-control"));
 }
 
 /// Deadlines work over HTTP, too, and an invalid value of a header that changes a call's meaning is

@@ -86,6 +86,12 @@ fn read_backup(
     let retention = parsed(values, "backup-retention", age)?;
     // A retention of zero keeps everything.
     let retention = if retention.is_zero() { Duration::MAX } else { retention };
+    if values.is_set("backup-key-file") && values.get("backup-key-file").is_empty() {
+        return Err(ConfigError::new(
+            "--backup-key-file is empty, so the backup would not be encrypted: name a file, or \
+             remove the flag",
+        ));
+    }
     let options = Options {
         url: location.to_string(),
         interval,

@@ -2,7 +2,7 @@
 //!
 //! A file replaces all flags and variables. Its keys are flag names, or are listed in [`keys`]. An
 //! empty value leaves the default, the last of repeated keys counts, and unknown keys are ignored
-//! with a warning, unless they may restrict access.
+//! with a warning, unless they may [protect](protection) something.
 
 #![expect(clippy::disallowed_methods, reason = "it runs before the member is ready")]
 
@@ -12,9 +12,9 @@ use serde_json::{Map, Number, Value};
 use serde_saphyr::DuplicateKeyPolicy;
 use synod_front::flag_values::ConfigError;
 
-use super::flags;
 use super::keys::{self, Meaning};
 use super::values::Values;
+use super::{flags, protection};
 
 /// Bytes of the file for `--config-file`; a larger one is refused.
 const BYTES_MAX: u64 = 1 << 20;
@@ -79,8 +79,15 @@ fn parse(text: &str) -> Result<Values, ConfigError> {
     }
     match all.first() {
         None | Some(Value::Null) => {}
-        Some(Value::Object(keys)) => set_all(&mut values, "", keys)?,
+        Some(Value::Object(keys)) => {
+            set_all(&mut values, "", keys)?;
+            check_spelling(&values, "", keys)?;
+        }
         Some(_) => return Err(ConfigError::new("it is not a list of `flag: value`")),
+    }
+    let with_first_keys = documents(DuplicateKeyPolicy::FirstWins).unwrap_or_default();
+    for ignored in with_first_keys.iter().chain(all.iter().skip(1)) {
+        check_nothing_dropped(&values, ignored)?;
     }
     // The command line must set this flag whenever it sets --listen-client-urls. The file need not,
     // so the default is marked as set.
@@ -94,6 +101,51 @@ fn parse(text: &str) -> Result<Values, ConfigError> {
         values.set("initial-cluster", "")?;
     }
     Ok(values)
+}
+
+/// Refuses an unknown key that was probably meant to protect something, also within an unknown
+/// section. `prefix` is as in [`set_all`].
+fn check_spelling(
+    values: &Values,
+    prefix: &str,
+    keys: &Map<String, Value>,
+) -> Result<(), ConfigError> {
+    for (key, value) in keys.iter().filter(|(_, value)| !is_unset(value)) {
+        let path = format!("{prefix}{key}");
+        if keys::meaning(&path) != Meaning::Unknown {
+            continue;
+        }
+        let side = if prefix.to_lowercase().starts_with("peer") { "peer-" } else { "" };
+        let meant = protection::misspelt(&path, values)
+            .or_else(|| protection::misspelt(&format!("{side}{key}"), values));
+        if let Some(flag) = meant {
+            return Err(ConfigError::new(format!(
+                "{path}: this key is unknown, and ignoring it could weaken security; write {flag} \
+                 at the top level, or remove it"
+            )));
+        }
+        if let Value::Object(inner) = value {
+            check_spelling(values, &format!("{path}."), inner)?;
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a file whose `ignored` part has a protection that `values` lack.
+fn check_nothing_dropped(values: &Values, ignored: &Value) -> Result<(), ConfigError> {
+    let Value::Object(keys) = ignored else { return Ok(()) };
+    let mut theirs = Values::default();
+    for (key, value) in keys {
+        // An invalid value in an ignored part does no harm, and must not hide the keys after it.
+        let _ = set_all(&mut theirs, "", &Map::from_iter([(key.clone(), value.clone())]));
+    }
+    match protection::dropped(|flag| theirs.get(flag), values) {
+        None => Ok(()),
+        Some(flag) => Err(ConfigError::new(format!(
+            "{flag} would not be enforced, because its key or section is repeated, or is in a \
+             second YAML document: merge them"
+        ))),
+    }
 }
 
 /// Applies the keys of one section. `prefix` is the section's path with a final dot, or empty at
@@ -168,6 +220,8 @@ fn set(values: &mut Values, flag: &'static str, value: &Value) -> Result<(), Con
         _ if flag == "root-password" && value.as_str().is_none_or(str::is_empty) => {
             Err(ConfigError::new("expected a password in quotes"))
         }
+        // An empty secret is kept, so that it is refused.
+        _ if protection::is_secret(flag) && is_unset(value) => values.set(flag, ""),
         _ if keeps_default && is_unset(value) => Ok(()),
         Value::Number(nanoseconds) if keys::is_duration(flag) => {
             values.set(flag, &format!("{}ns", whole(nanoseconds)))

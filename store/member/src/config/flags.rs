@@ -92,9 +92,10 @@ const HONOURED: &[Flag] = honoured! {
     "auto-compaction-retention" = "0",
     /// Interval of progress notifications to idle watches
     "watch-progress-notify-interval" = "10m",
-    /// Origins allowed by the JSON gateway
-    "cors" = "*",
-    /// Host names allowed by the JSON gateway
+    /// Origins of the web pages that may call this member, such as https://app.example; * allows
+    /// all [default: only the cluster's dashboard]
+    "cors" = "",
+    /// Host names allowed in plain HTTP requests
     "host-whitelist" = "*",
     /// Additional addresses that serve /metrics and health
     "listen-metrics-urls" = "",
@@ -145,6 +146,9 @@ const HONOURED: &[Flag] = honoured! {
     /// Synod: let ETCD_* variables override the command line, instead of refusing to start; useful
     /// if a container image sets default flags
     "prefer-environment" = "false",
+    /// Synod: unless --listen-client-urls is set, listen for clients on all addresses. Needs a root
+    /// password, --trusted-ca-file, or ALLOW_NONE_AUTHENTICATION=yes
+    "listen-everywhere" = "false",
     /// Synod: let either of two members continue alone, with a witness in s3://BUCKET/PREFIX, gs://
     /// or az://, or at the URL of a `synod witness`
     "witness-url" = "",
@@ -259,7 +263,7 @@ const HONOURED: &[Flag] = honoured! {
     "key-file" = "",
     /// Clients must present a certificate from one of these CAs
     "trusted-ca-file" = "",
-    /// Clients must present a certificate
+    /// The common name in a client's certificate is its user; needs --trusted-ca-file
     "client-cert-auth" = "false",
     /// Revocation list for clients' certificates
     "client-crl-file" = "",
@@ -280,7 +284,7 @@ const HONOURED: &[Flag] = honoured! {
     "peer-client-key-file" = "",
     /// Members must present a certificate from one of these CAs
     "peer-trusted-ca-file" = "",
-    /// Members must present a certificate when they dial
+    /// Members must present a certificate when they dial; needs --peer-trusted-ca-file
     "peer-client-cert-auth" = "false",
     /// Revocation list for members' certificates
     "peer-crl-file" = "",
@@ -365,7 +369,7 @@ pub(crate) fn nearest(misspelt: &str) -> Option<&'static str> {
 }
 
 /// The Levenshtein distance.
-fn edits(a: &str, b: &str) -> usize {
+pub(super) fn edits(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, x) in a.chars().enumerate() {

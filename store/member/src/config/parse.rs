@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use synod_front::flag_values::ConfigError;
 
 use super::values::{ValueSource, Values, known};
-use super::{file, flags, root_password};
+use super::{file, flags, protection};
 use crate::flag::{Flag, Kind};
 
 /// The action that a command line asks for.
@@ -62,12 +62,15 @@ pub fn parse(
     let environment: BTreeMap<String, String> = environment.collect();
     let path = flag_or_variable(&values, &environment, "config-file");
     if path.is_empty() {
-        read_environment(&mut values, environment.into_iter())?;
-        return Ok(Invocation::Run(values));
+        read_environment(&mut values, &environment)?;
+    } else {
+        let from_file = file::read(path)?;
+        check_restrictions_kept(&values, &environment, &from_file, path)?;
+        values = from_file;
     }
-    let from_file = file::read(path)?;
-    check_restrictions_kept(&values, &environment, &from_file, path)?;
-    Ok(Invocation::Run(from_file))
+    protection::check_variables(&environment, &values)?;
+    protection::listen_everywhere(&environment, &mut values)?;
+    Ok(Invocation::Run(values))
 }
 
 /// Returns a flag's value from the command line, or else from its variable; empty if neither sets
@@ -91,22 +94,12 @@ fn check_restrictions_kept(
     from_file: &Values,
     path: &str,
 ) -> Result<(), ConfigError> {
-    let restricts = |name: &str, value: &str| {
-        !matches!(value, "" | "*") && synod_front::flag_values::boolean(name, value) != Ok(false)
-    };
     // An empty --auth-token is a restriction too: it turns logins by password off.
     let drops_empty_token =
         values.get("auth-token").is_empty() && !from_file.get("auth-token").is_empty();
-    let dropped = RESTRICTING.iter().find(|name| {
-        restricts(name, flag_or_variable(values, environment, name))
-            && !restricts(name, from_file.get(name))
-    });
-    // Any text is a password, even `false`, and the file may give it with either flag.
-    let has_password = root_password::FLAGS.iter().any(|name| from_file.is_set(name));
-    let dropped_password = root_password::FLAGS
-        .iter()
-        .find(|name| !has_password && !flag_or_variable(values, environment, name).is_empty());
-    match dropped.or(dropped_password).or(drops_empty_token.then_some(&"auth-token")) {
+    let dropped =
+        protection::dropped(|name| flag_or_variable(values, environment, name), from_file);
+    match dropped.or(drops_empty_token.then_some("auth-token")) {
         None => Ok(()),
         Some(name) => Err(ConfigError::new(format!(
             "--{name} (or {}) would not be enforced, because --config-file={path} replaces all \
@@ -115,22 +108,6 @@ fn check_restrictions_kept(
         ))),
     }
 }
-
-/// The flags that restrict access, and so must not be dropped when a configuration file replaces
-/// them.
-const RESTRICTING: [&str; 11] = [
-    "client-cert-allowed-cn",
-    "client-cert-allowed-hostname",
-    "client-cert-auth",
-    "client-crl-file",
-    "host-whitelist",
-    "peer-cert-allowed-cn",
-    "peer-cert-allowed-hostname",
-    "peer-client-cert-auth",
-    "peer-crl-file",
-    "peer-trusted-ca-file",
-    "trusted-ca-file",
-];
 
 /// The error for an argument that is not a flag.
 fn stray(word: &str) -> ConfigError {
@@ -147,19 +124,16 @@ const FOREIGN_VARIABLES: [&str; 2] = ["ETCD_UNSUPPORTED_ARCH", "ETCD_VERIFY"];
 
 fn read_environment(
     values: &mut Values,
-    environment: impl Iterator<Item = (String, String)>,
+    environment: &BTreeMap<String, String>,
 ) -> Result<(), ConfigError> {
     let by_variable: BTreeMap<String, &'static Flag> =
         flags::all().map(|flag| (flags::variable(flag.name), flag)).collect();
     let prefers_environment = values.boolean("prefer-environment")?;
     for (variable, value) in environment {
-        if variable.starts_with("ETCD_ROOT_PASSWORD") && value.is_empty() {
-            values.warn(format!("{variable} is empty, so it does not enable authentication"));
-        }
         if !variable.starts_with("ETCD_") || value.is_empty() {
             continue;
         }
-        let Some(flag) = by_variable.get(&variable) else {
+        let Some(flag) = by_variable.get(variable) else {
             if !FOREIGN_VARIABLES.contains(&variable.as_str()) {
                 // The value is not logged: start scripts keep passwords in such variables.
                 values.warn(format!("unrecognized environment variable {variable}"));
@@ -175,8 +149,8 @@ fn read_environment(
             Some(ValueSource::Environment) => format!("sets --{target} a second time"),
             Some(ValueSource::CommandLine) | None => {
                 values
-                    .put(flag, value, ValueSource::Environment)
-                    .map_err(|wrong| wrong.through(&variable))?;
+                    .put(flag, value.clone(), ValueSource::Environment)
+                    .map_err(|wrong| wrong.through(variable))?;
                 continue;
             }
         };

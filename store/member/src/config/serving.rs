@@ -67,7 +67,7 @@ impl Serving {
             election_timeout,
             ..service::Options::default()
         };
-        let access = Access::new(words(values, "host-whitelist"), words(values, "cors"));
+        let access = Access::new(values.words("host-whitelist"), values.words("cors"));
         Ok(Serving { calls, access, has_gateway: values.boolean("enable-grpc-gateway")? })
     }
 }
@@ -87,12 +87,6 @@ impl Observability {
         let slow_unary = values.duration("warning-unary-request-duration")?;
         Ok(Observability { metrics, slow_apply, slow_unary, tracing: tracing(values)? })
     }
-}
-
-/// Reads a list of allowed names. An empty list allows all names.
-fn words(values: &Values, flag: &str) -> Vec<String> {
-    let words = values.words(flag);
-    if words.is_empty() { vec!["*".to_owned()] } else { words }
 }
 
 fn tracing(values: &Values) -> Result<Option<TraceOptions>, ConfigError> {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use synod_front::flag_values::ConfigError;
 
 use super::backup;
+use super::directories;
 use super::founding::Founding;
 use super::logs::Logging;
 use super::ports::Ports;
@@ -115,7 +116,7 @@ impl Settings {
         }
         let ports = Ports::read(values)?;
         let mut remarks = tls::remarks(values, &ports.clients, &ports.peers);
-        let data_dir = values.path("data-dir").unwrap_or_else(|| format!("{name}.{suffix}").into());
+        let data_dir = directories::data_dir(values, suffix);
         // A member with data ignores the `--initial-...` flags, so errors in them must not stop it.
         let founding = if has_member(&data_dir) {
             Founding::read_beside_data(values, &name)
@@ -142,7 +143,7 @@ impl Settings {
             restore,
             witness: WitnessOptions::read(values, protocol, &mut remarks)?,
             stops_abruptly: false,
-            wal_dir: values.path("wal-dir"),
+            wal_dir: directories::wal_dir(values),
             #[cfg(feature = "mutants")]
             mutant: values.get("mutant").to_owned(),
             name,

@@ -67,6 +67,7 @@ fn choices(values: &Values) -> Result<Choices, ConfigError> {
 
 /// The names of one port's flags.
 struct Names {
+    listen: &'static str,
     certificate: &'static str,
     key: &'static str,
     authorities: &'static str,
@@ -80,6 +81,7 @@ struct Names {
 }
 
 const CLIENTS: Names = Names {
+    listen: "listen-client-urls",
     certificate: "cert-file",
     key: "key-file",
     authorities: "trusted-ca-file",
@@ -91,6 +93,7 @@ const CLIENTS: Names = Names {
 };
 
 const PEERS: Names = Names {
+    listen: "listen-peer-urls",
     certificate: "peer-cert-file",
     key: "peer-key-file",
     authorities: "peer-trusted-ca-file",
@@ -145,6 +148,36 @@ impl Names {
             )));
         }
         Ok(())
+    }
+
+    /// Refuses a demand for certificates without a file of CAs. The machine's CAs would then apply,
+    /// and they give a certificate to anybody who owns a domain.
+    fn check_authorities(&self, values: &Values) -> Result<(), ConfigError> {
+        if values.boolean(self.asks_clients)? && values.path(self.authorities).is_none() {
+            return Err(ConfigError::new(format!(
+                "--{} would admit certificates of every public CA: set --{}",
+                self.asks_clients, self.authorities
+            )));
+        }
+        Ok(())
+    }
+
+    /// Refuses a certificate beside the default listener, which is plain text. A user who names an
+    /// `http://` listener has asked for plain text.
+    fn check_used(&self, values: &Values, addresses: &[Address]) -> Result<(), ConfigError> {
+        let flag = match values.path(self.certificate) {
+            Some(_) => self.certificate,
+            None if values.boolean(self.automatic)? => self.automatic,
+            None => return Ok(()),
+        };
+        if values.is_set(self.listen) || addresses.iter().any(|address| address.scheme.is_tls()) {
+            return Ok(());
+        }
+        Err(ConfigError::new(format!(
+            "--{flag} would not be used, because the default listener is plain text: give --{} an \
+             https:// URL",
+            self.listen
+        )))
     }
 }
 
@@ -203,11 +236,8 @@ fn clients(
     let addresses = &ports.clients;
     let demand = values.boolean(CLIENTS.asks_clients)?.then_some(CLIENTS.asks_clients);
     let demand = demand.or(values.path(CLIENTS.authorities).map(|_| CLIENTS.authorities));
-    CLIENTS.check_enforced(
-        values,
-        demand,
-        &[&ports.clients[..], &ports.http, &ports.metrics].concat(),
-    )?;
+    let all_addresses = [&ports.clients[..], &ports.http, &ports.metrics].concat();
+    CLIENTS.check_enforced(values, demand, &all_addresses)?;
     let hosts = values.words("client-cert-allowed-hostname");
     let allowed = AllowedNames { hosts, common_names: values.words("client-cert-allowed-cn") };
     let mut port = port(values, &CLIENTS, allowed, data_dir, addresses)?;
@@ -215,6 +245,8 @@ fn clients(
         port.files.rules.speaks = &["h2", "http/1.1"];
     }
     check_schemes("listen-client-urls", addresses, port.is_some(), "--cert-file and --key-file")?;
+    CLIENTS.check_authorities(values)?;
+    CLIENTS.check_used(values, &all_addresses)?;
     Ok(port)
 }
 
@@ -237,7 +269,7 @@ fn peers(values: &Values, data_dir: &Path, addresses: &[Address]) -> Result<Peer
         values.boolean(PEERS.asks_clients)?.then_some(PEERS.asks_clients),
         addresses,
     )?;
-    let mut port = port(values, &PEERS, allowed.clone(), data_dir, addresses)?;
+    let port = port(values, &PEERS, allowed.clone(), data_dir, addresses)?;
     check_schemes(
         "listen-peer-urls",
         addresses,
@@ -249,7 +281,7 @@ fn peers(values: &Values, data_dir: &Path, addresses: &[Address]) -> Result<Peer
         None => pair(values, "peer-cert-file", "peer-key-file")?,
     };
     let is_generated = has_generated_peers(values);
-    if is_generated && let Some(port) = &mut port {
+    if is_generated {
         // No CA has signed a generated certificate, so members that must satisfy a CA need another
         // certificate to dial with.
         let is_ca_unenforceable = values.path(PEERS.authorities).is_some() && shown.is_none();
@@ -260,10 +292,16 @@ fn peers(values: &Values, data_dir: &Path, addresses: &[Address]) -> Result<Peer
                  set --peer-cert-file and --peer-key-file, or remove it"
             )));
         }
-        // As in etcd, --peer-client-cert-auth alone is dropped, with a warning: no generated
-        // certificate could meet it.
-        port.files.asks_clients &= shown.is_some();
+        if shown.is_none() && values.boolean(PEERS.asks_clients)? {
+            return Err(ConfigError::new(
+                "--peer-client-cert-auth cannot be enforced with the generated certificates of \
+                 --peer-auto-tls: remove --peer-client-cert-auth, which leaves the peer port open \
+                 as in etcd, or give the members certificates from a CA",
+            ));
+        }
     }
+    PEERS.check_authorities(values)?;
+    PEERS.check_used(values, addresses)?;
     let dialled = ClientFiles {
         // Generated certificates prove nothing about a member.
         trusts_everybody: is_generated,
@@ -321,9 +359,8 @@ fn check_schemes(
 /// partly ignored.
 pub(super) fn remarks(values: &Values, clients: &[Address], peers: &[Address]) -> Vec<String> {
     let mut remarks = Vec::new();
-    for (flags, listen, addresses) in
-        [(&CLIENTS, "listen-client-urls", clients), (&PEERS, "listen-peer-urls", peers)]
-    {
+    for (flags, addresses) in [(&CLIENTS, clients), (&PEERS, peers)] {
+        let listen = flags.listen;
         let is_set = |flag: &&str| !values.get(flag).is_empty();
         if let Some(file) = [flags.certificate, flags.authorities].into_iter().find(is_set) {
             for address in addresses {
@@ -336,23 +373,6 @@ pub(super) fn remarks(values: &Values, clients: &[Address], peers: &[Address]) -
                     ));
                 }
             }
-        }
-        if !values.boolean(flags.asks_clients).unwrap_or(false) || is_set(&flags.authorities) {
-            continue;
-        }
-        let is_dropped = flags.automatic == PEERS.automatic
-            && has_generated_peers(values)
-            && !is_set(&"peer-client-cert-file");
-        if is_dropped {
-            remarks.push(String::from(
-                "--peer-client-cert-auth has no effect with --peer-auto-tls: anybody who reaches \
-                 the peer port can act as a member",
-            ));
-        } else {
-            remarks.push(format!(
-                "--{} without --{} admits certificates of every CA that this machine trusts",
-                flags.asks_clients, flags.authorities
-            ));
         }
     }
     if let Ok(choices) = choices(values)

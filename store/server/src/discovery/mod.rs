@@ -4,8 +4,6 @@
 mod records;
 mod registry;
 
-use std::path::PathBuf;
-
 use anyhow::{Context, Result, bail};
 use synod_member::config::Values;
 
@@ -28,11 +26,7 @@ pub(crate) fn fill_in(values: &mut Values, suffix: &str) -> Result<()> {
         [way] => way,
         _ => bail!("--{} are mutually exclusive: each defines the members", ways.join(" and --")),
     };
-    let directory = match values.get("data-dir") {
-        "" => PathBuf::from(format!("{}.{suffix}", values.get("name"))),
-        given => PathBuf::from(given),
-    };
-    if synod_member::has_member(&directory) {
+    if synod_member::has_member(&synod_member::config::data_dir(values, suffix)) {
         return Ok(());
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

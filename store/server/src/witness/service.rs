@@ -117,6 +117,10 @@ impl Service {
     }
 
     async fn answer(self: Arc<Self>, request: Request<Incoming>) -> io::Result<Response> {
+        let header = |name: &str| Some(request.headers().get(name)?.to_str().unwrap_or_default());
+        if synod_net::browser::is_from_a_page(request.method().as_str(), header) {
+            return Ok(respond(StatusCode::FORBIDDEN, "a witness does not answer web pages\n"));
+        }
         let path = request.uri().path();
         let name = path.strip_prefix(OBJECTS_PATH).map(str::to_owned);
         match (request.method(), name) {
