@@ -6,7 +6,14 @@ only that the API server accepts it.
 
 import json
 
-from .chart import CHART, UPGRADE, Operator, create_cluster, require_login, upgrade_from_earlier
+from .chart import (
+    CHART,
+    UPGRADE,
+    Operator,
+    create_cluster,
+    require_login,
+    upgrade_from_earlier,
+)
 from .cluster import Cluster, apply, get, step
 from .nodes import require, until
 

@@ -68,11 +68,11 @@ fn expected(method: Method, who: Who, jwt: bool) -> Outcome {
         (_, Who::Nobody) => Outcome::NoName,
         (_, Who::Bad) => Outcome::BadToken,
         (_, Who::Stale) if !jwt => Outcome::BadToken,
-        (Needs::Keys, Who::Stale) => Outcome::OldToken,
+        (_, Who::Stale) => Outcome::OldToken,
         (Needs::Name, _) => Outcome::LetIn,
         (_, Who::Without) => Outcome::Denied,
-        (Needs::Root, Who::With | Who::Stale) => Outcome::Denied,
-        (Needs::Self_ | Needs::Keys, Who::With | Who::Stale) | (_, Who::Root) => Outcome::LetIn,
+        (Needs::Root, Who::With) => Outcome::Denied,
+        (Needs::Self_ | Needs::Keys, Who::With) | (_, Who::Root) => Outcome::LetIn,
     }
 }
 

@@ -89,7 +89,10 @@ fn unusable_passwords_are_refused() {
     let cluster = Cluster::prepare(1, &[]);
     let check = |flags: &[&str], variable: &[u8], cause: &str| {
         let mut command = cluster.members[0].command();
-        command.args(flags).env("ETCD_ROOT_PASSWORD", OsStr::from_bytes(variable));
+        command.args(flags);
+        if !variable.is_empty() {
+            command.env("ETCD_ROOT_PASSWORD", OsStr::from_bytes(variable));
+        }
         let (status, output) = ended(&mut command);
         assert!(status.code() == Some(2) && output.contains(cause), "{flags:?}: {output}");
     };

@@ -46,7 +46,10 @@ const TOLERATED: [(&str, &str); 5] = [
 /// another way.
 fn is_listed(key: &str, form: &str) -> bool {
     let is_refused = REFUSED.split(' ').any(|refused| key.ends_with(refused));
+    // These rows name a CA file, and then repeat its key without a value.
+    let drops_authorities = key.ends_with(".trusted-ca-file") && matches!(form, "null" | "empty");
     (is_refused && matches!(form, "usual" | "float"))
+        || drops_authorities
         || TOLERATED
             .iter()
             .any(|(its, keys)| *its == form && keys.split(' ').any(|listed| listed == key))
