@@ -22,7 +22,7 @@ use synod_kv::op::{Op, Signed};
 use super::caller::{Requester, TOKEN_LETTERS, digest};
 use super::{Service, decode};
 use crate::audit::AuditLine;
-use crate::auth::{self, TokenKind};
+use crate::auth::{self, AuthOptions, TokenKind};
 use crate::background::{failed, run_short};
 use crate::call::origin::Origin;
 use crate::call::payload::Payload;
@@ -165,9 +165,12 @@ impl Service {
         let no_password = request.options.is_some_and(|options| options.no_password);
         // An empty password usually comes from a variable that is not set. etcd's clients expect
         // that such a user is added, so it gets no hash, and no login matches. For root, that would
-        // lock the operator out as soon as authentication is enabled.
+        // lock the operator out as soon as authentication is enabled, unless certificates are meant
+        // to identify root.
         let is_empty = request.password.is_empty() && request.hashed_password.is_empty();
-        if is_empty && !no_password && request.name == ROOT {
+        let AuthOptions { tokens, has_certificate_users, .. } = &self.options.auth;
+        let uses_certificates = *has_certificate_users || matches!(tokens, TokenKind::Disabled);
+        if is_empty && !no_password && !uses_certificates && request.name == ROOT {
             let why = "synod: the password of root is empty; give one, or use --no-password";
             return Err(Status::new(Code::InvalidArgument, why));
         }
