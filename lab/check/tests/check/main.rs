@@ -16,7 +16,6 @@ mod notations;
 mod oracles;
 mod page;
 mod planted;
-mod public_api;
 mod readings;
 mod textbook;
 mod transactions;
