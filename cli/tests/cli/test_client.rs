@@ -158,13 +158,14 @@ fn lost_key() {
     finished.assert(0, &[("lease-expiry", "warning")]);
 }
 
-/// A blind retry gets a warning. The timeout spares the writes of the program's start.
+/// A blind retry makes the result unknown. The timeout spares the writes of the program's start.
 #[test]
 fn double_write() {
     let script = format!(r#""$SYNOD" put /version 1 && python3 {EXAMPLES}/increments.py "$@""#);
     let program = ["sh", "-c", &script, "-", "--bug=double-write"];
     let finished = test(&["--only=write-timeout"], &program);
-    finished.assert(0, &[("write-timeout", "warning")]);
+    finished.assert(3, &[("write-timeout", "warning")]);
+    assert!(finished.output.contains("--allow double-write"), "{}", finished.output);
     let finding = &finished.scenario("write-timeout")["findings"][0];
     assert!(finding["rule"] == "double-write" && finding["key"] == "/counter", "{finding}");
     // The first compare-and-swap has the revision 4.
@@ -181,7 +182,7 @@ fn denied_and_allowed_rules() {
     denied.assert(1, &[("lease-expiry", "failed")]);
     assert!(denied.file("junit.xml").contains(r#"<failure type="lost-key""#));
     let untested = run("--deny=silent-watch", "--bug=lost-key");
-    untested.assert(0, &[("lease-expiry", "warning")]);
+    untested.assert(3, &[("lease-expiry", "warning")]);
     assert!(untested.output.contains("silent-watch was not tested"), "{}", untested.output);
     run("--allow=dead-lease,lost-key", "--bug=dead-lease").assert(0, &[("lease-expiry", "passed")]);
     test(&["--deny=watch-gap", "--allow-gaps"], &["true"]).assert(2, &[]);

@@ -203,6 +203,16 @@ fn check_faults(kinds: &[FaultKind], args: &Common, subject: &dyn Subject) -> an
         None => &[],
     };
     for &kind in kinds {
+        if args.nemesis.contains(&Nemesis::All)
+            && subject.fault_kinds().contains(&kind)
+            && let Some(reason) = subject.obstacle(kind, &Aim::Random)
+        {
+            let available = FaultKind::list(&subject.available_fault_kinds()).replace(' ', "");
+            bail!(
+                "--nemesis all includes {}, but {reason}; to test only the other faults, pass --nemesis {available}",
+                kind.name()
+            );
+        }
         // The aims of these faults are not drawn yet. Every subject supports a random target, so
         // this checks only the kind.
         check_available(kind, &Aim::Random, subject)?;

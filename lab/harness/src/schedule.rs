@@ -259,7 +259,7 @@ mod tests {
         assert_eq!(" none ".parse(), Ok(Schedule::default()));
     }
 
-    /// A seed draws the schedule that it drew in release 0.3, whatever kinds have been added since.
+    /// A seed draws the schedule that a user has recorded for it, whatever kinds are added.
     #[test]
     fn seeds_keep_their_schedules() {
         let kinds = [FaultKind::Kill, FaultKind::DiskError];

@@ -28,6 +28,12 @@ pub trait Subject: Sync {
     /// checked with this before the first run.
     fn obstacle(&self, kind: FaultKind, aim: &Aim) -> Option<String>;
 
+    /// The kinds of `--nemesis all` that this system allows.
+    fn available_fault_kinds(&self) -> Vec<FaultKind> {
+        let kinds = self.fault_kinds().iter().copied();
+        kinds.filter(|kind| self.obstacle(*kind, &Aim::Random).is_none()).collect()
+    }
+
     /// The kinds of faults if the user gives no `--nemesis`. By default there are none.
     fn default_nemesis(&self) -> Nemesis {
         Nemesis::None

@@ -17,8 +17,8 @@ use crate::scenario::Scenario;
 #[command(
     args_override_self = true,
     after_help = "Exit status: 0 no scenario failed, 1 a scenario failed, 2 the test could not run, \
-                  3 the program failed without a fault, or no fault (or not every fault of --only) \
-                  was exercised, 130 interrupted."
+                  3 the program failed without a fault, wrote twice, or no fault (or not every \
+                  fault of --only and --deny) was exercised, 130 interrupted."
 )]
 pub struct Args {
     /// The store's port on 127.0.0.1; 0 chooses a free one
@@ -36,7 +36,8 @@ pub struct Args {
     /// How long the run without a fault waits for a new kind of request: a watch, a lease or a write
     #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = positive_seconds)]
     pub(crate) observe: Duration,
-    /// Fail if the program breaks one of these rules, instead of warning
+    /// Fail if the program breaks one of these rules, instead of warning. The result is unknown
+    /// if one of them cannot be tried
     #[arg(long, value_name = "RULES", value_delimiter = ',')]
     pub(crate) deny: Vec<Rule>,
     /// Do not report these rules

@@ -13,7 +13,7 @@ use synod_harness::junit::{self, Case, Problem};
 use crate::args::Args;
 use crate::event::Record;
 use crate::program;
-use crate::rules::{Activity, Finding};
+use crate::rules::{Activity, Finding, Rule};
 use crate::scenario::Scenario;
 
 /// The findings that `synod test-client` prints for one scenario. Its JSON has all of them.
@@ -85,6 +85,13 @@ impl Outcome {
         self.findings.iter().find(|finding| finding.is_failure)
     }
 
+    /// A write that was applied twice. Only the user knows whether that is harmless, and says so
+    /// with `--allow` or `--deny`.
+    fn double_write(&self) -> Option<&Finding> {
+        let is_open = |finding: &&Finding| finding.rule == Rule::DoubleWrite && !finding.is_failure;
+        self.findings.iter().find(is_open)
+    }
+
     fn has_crashed(&self) -> bool {
         self.exit.is_some_and(|status| !status.success())
     }
@@ -97,7 +104,7 @@ impl Outcome {
     /// Whether the scenario neither speaks for the program nor against it.
     fn is_unknown(&self) -> bool {
         self.verdict() == Verdict::NotExercised
-            || (self.fails_without_fault() && self.failure().is_none())
+            || (self.failure().is_none() && (self.fails_without_fault() || self.double_write().is_some()))
     }
 
     fn verdict(&self) -> Verdict {
@@ -187,6 +194,9 @@ impl Outcome {
             Some(Finding { rule, summary, .. }) => {
                 Some(Problem { is_failure: true, class: rule.name(), message: summary.clone() })
             }
+            None if let Some(Finding { rule, summary, .. }) = self.double_write() => {
+                Some(Problem { is_failure: false, class: rule.name(), message: summary.clone() })
+            }
             None if self.is_unknown() => {
                 let message = self.reason().unwrap_or_default();
                 let class = if self.verdict() == Verdict::NotExercised {
@@ -255,7 +265,7 @@ impl<'a> Report<'a> {
     /// The age at which the program has crashed after a fault, if it may do so without one too.
     pub(crate) fn unexplained_crash(&self) -> Option<Duration> {
         let no_fault = self.outcomes.first()?;
-        if no_fault.exit.is_some() || self.exit_status() != 0 {
+        if no_fault.exit.is_some() || self.count(Verdict::Failed) > 0 || self.is_inconclusive() {
             return None;
         }
         let crashes = self.outcomes.iter().filter(|outcome| outcome.has_crashed());
@@ -277,7 +287,7 @@ impl<'a> Report<'a> {
     pub(crate) fn exit_status(&self) -> u8 {
         if self.count(Verdict::Failed) > 0 {
             1
-        } else if self.is_inconclusive() {
+        } else if self.is_inconclusive() || self.has_double_write() || !self.untried_rules().is_empty() {
             3
         } else {
             0
@@ -319,30 +329,42 @@ impl<'a> Report<'a> {
         } else if self.is_inconclusive() {
             self.print("If the program's requests come late, raise --observe.\n");
         }
-        self.warn_of_untested_rules();
+        if self.exit_status() == 3 {
+            for (_, why) in self.untried_rules() {
+                self.print(&format!("{why}\n"));
+            }
+            if self.has_double_write() {
+                self.print(
+                    "A write was applied twice. If that is harmless, pass --allow double-write; \
+                     otherwise pass --deny double-write.\n",
+                );
+            }
+        }
         let results: Value = self.outcomes.iter().map(Outcome::json).collect();
         let path = directory.join("results.json");
         std::fs::write(&path, format!("{results:#}\n"))
             .with_context(|| format!("cannot write {}", path.display()))
     }
 
-    /// A rule of `--deny` guards nothing without its scenario. That fails no test, because users
-    /// also deny all warnings of a program that needs only a part of etcd.
-    fn warn_of_untested_rules(&self) {
-        for rule in &self.args.deny {
-            let scenario = Scenario::testing(*rule);
-            let is_tested = self
-                .outcomes
-                .iter()
-                .any(|outcome| outcome.scenario == scenario && !outcome.faults.is_empty());
-            if !is_tested && self.exit_status() == 0 {
-                self.print(&format!(
-                    "Warning: {} was not tested, because {} was not exercised. To require that scenario, name it in --only.\n",
-                    rule.name(),
-                    scenario.name()
-                ));
+    fn has_double_write(&self) -> bool {
+        self.outcomes.iter().any(|outcome| outcome.double_write().is_some())
+    }
+
+    /// The rules of `--deny` whose scenario was not exercised, each with a sentence that says so.
+    /// Such a rule has guarded nothing.
+    fn untried_rules(&self) -> Vec<(Rule, String)> {
+        let mut untried = Vec::new();
+        for &rule in &self.args.deny {
+            let scenario = Scenario::testing(rule);
+            let is_tried = |outcome: &Outcome| outcome.scenario == scenario && !outcome.faults.is_empty();
+            if !self.outcomes.iter().any(is_tried) {
+                let (name, scenario) = (rule.name(), scenario.name());
+                untried.push((rule, format!(
+                    "{name} was not tested, because {scenario} was not exercised. To accept that, remove {name} from --deny."
+                )));
             }
         }
+        untried
     }
 
     /// Writes the report of `--junit`. `error` says why the test could not run to its end.
@@ -355,6 +377,11 @@ impl<'a> Report<'a> {
         };
         let mut cases: Vec<Case> =
             self.outcomes.iter().filter(is_listed).map(Outcome::junit_case).collect();
+        for (rule, message) in self.untried_rules().into_iter().filter(|_| error.is_none()) {
+            let output = message.clone();
+            let problem = Some(Problem { is_failure: false, class: "not-exercised", message });
+            cases.push(Case { name: rule.name().to_owned(), duration: Duration::ZERO, problem, output });
+        }
         if let Some(error) = error {
             let output = format!("{error:#}");
             let problem =

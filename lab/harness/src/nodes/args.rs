@@ -68,6 +68,10 @@ pub(crate) struct Args {
     /// What transactions or lin-kv must satisfy, separated by commas [default: strict-serializable]
     #[arg(long, value_name = "MODELS", value_delimiter = ',', help_heading = "Workload")]
     pub(super) consistency_models: Vec<ConsistencyModel>,
+    /// Pass a run whose nodes still differ, or lack acknowledged writes, when it ends. Only a
+    /// level that allows stale reads can have such a run
+    #[arg(long, help_heading = "Workload")]
+    pub(super) allow_divergence: bool,
     /// Fraction of the requests that must succeed: a number from 0 to 1, or total
     #[arg(long, value_name = "FRACTION", value_parser = fraction, help_heading = "Workload")]
     pub(super) availability: Option<f64>,

@@ -90,6 +90,7 @@ mod server_file;
 mod services;
 mod supervision;
 mod switch;
+mod text_file;
 mod timing;
 mod variables;
 mod verdict;
@@ -138,11 +139,6 @@ impl Program {
                 program.namespace_error = Some(format!("{error:#}"));
             }
             kinds.extend(DISK_FAULTS);
-            // `--nemesis all` leaves out the faults that this system forbids. Only servers need
-            // this check: with `--bin` the test routes the messages itself, so the common faults
-            // always work. `obstacle` ignores the target, so `Aim::Random` is only a placeholder,
-            // here and below.
-            kinds.retain(|kind| program.obstacle(*kind, &Aim::Random).is_none());
             kinds.extend(program.own_fault_kinds()?);
 
             // `resolve` has assumed one client for each node. Servers get more by default, because
@@ -151,7 +147,8 @@ impl Program {
             program.clients = common.concurrency.unwrap_or(default).clients(program.nodes.len())?;
         }
         program.fault_kinds = kinds;
-        // A latency needs control of the network, as a partition does.
+        // A latency needs control of the network, as a partition does. `obstacle` ignores the
+        // target, so `Aim::Random` is only a placeholder.
         if args.latency.is_some()
             && let Some(reason) = program.obstacle(FaultKind::Partition, &Aim::Random)
         {
@@ -198,8 +195,8 @@ impl Program {
         }
     }
 
-    /// A note on the network and disk faults that this system forbids in a test of servers. Without
-    /// it, a valid run of `--nemesis all` would seem to cover them.
+    /// A note on the network and disk faults that this system forbids in a test of servers. It
+    /// may explain an error, such as two nodes that bind the same port.
     fn forbidden_faults_note(&self) -> Option<String> {
         // With `--bin`, `--nemesis all` has only faults that always work.
         self.server.as_ref()?;
@@ -210,7 +207,7 @@ impl Program {
         if reasons.is_empty() {
             return None;
         }
-        let remaining = FaultKind::list(&self.fault_kinds);
+        let remaining = FaultKind::list(&self.available_fault_kinds());
         Some(format!("{}; the remaining faults are {remaining}", reasons.join("; ")))
     }
 }

@@ -202,7 +202,7 @@ impl ProgramRun<'_> {
             // A stale read can make a write seem late or lost, so another pass may still find the
             // write.
             let audit = self.audit();
-            if audit.lost + audit.late == 0 {
+            if audit.lost == 0 && audit.lagging_node.is_none() {
                 return Ok(None);
             }
             self.wait(patience / READ_BACK_ROUNDS)?;

@@ -10,7 +10,7 @@ use super::run::ProgramRun;
 use crate::outcome::{Figure, TrialVerdict, Validity, counted};
 use crate::workloads::{Audit, Name};
 
-/// Up to this many late writes cause only a warning; more make the verdict unknown. Some must be
+/// Up to this many of the last writes may be late, if all nodes agree; more make the verdict unknown. Some must be
 /// tolerated, because a correct store with stale reads may show a write only after further writes,
 /// and none follow the load. The number is a rule of thumb: a higher one would pass more replicas
 /// that are stuck.
@@ -38,23 +38,22 @@ impl ProgramRun<'_> {
             verdict.operations.clone_from(&audit.cited);
             return Some(verdict);
         }
-        // `lagging_node` is a node that lacks a late write. If there is none, no write is late.
-        let node = audit.lagging_node?;
-        let sentence = format!(
-            "the final reads of {} still lack acknowledged writes; if it may lag longer, raise --recovery-time",
-            self.nodes[node].name
-        );
-        // A program of `--bin` is held to the rules of the test tool Maelstrom, which does not
-        // demand that transactions reach every node. A single node has no replication that could
-        // excuse it.
-        let may_diverge = self.servers.is_empty() && self.nodes.len() > 1;
+        let name = &self.nodes[audit.lagging_node?].name;
+        let problem = match audit.late {
+            0 => "still differ from those of another node",
+            _ => "still lack acknowledged writes",
+        };
+        let sentence =
+            format!("the final reads of {name} {problem}; if it may lag longer, raise --recovery-time");
         // `read_back` counts the writes that all final reads have. If it is 0, the run has shown no
         // durability, however few writes are late.
-        let is_slightly_behind = audit.read_back > 0 && audit.late <= TOLERATED_LATE_WRITES;
-        if may_diverge || is_slightly_behind {
+        let is_slightly_behind =
+            !audit.is_unsettled && audit.read_back > 0 && audit.late <= TOLERATED_LATE_WRITES;
+        if self.program.args.allow_divergence || is_slightly_behind {
             self.warnings.push(sentence);
             return None;
         }
+        let sentence = format!("{sentence}; to accept that, pass --allow-divergence");
         Some(TrialVerdict::new(Validity::Unknown, sentence))
     }
 

@@ -9,11 +9,13 @@ use std::fs::File;
 use std::io::Read;
 use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
+use std::str::FromStr;
 
 use anyhow::{Context, Result, bail, ensure};
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 use super::log_pattern::{LogPattern, is_folded, without_colors};
+use super::text_file;
 use crate::schedule::FaultKind;
 
 /// The most client processes for one node of `synod test --server`. Further clients share these
@@ -36,6 +38,7 @@ pub(super) struct ServerFile {
     /// and passes them on to the server.
     pub(super) client: String,
     /// The node is ready when it listens on this TCP port. All given `ready-` keys must hold.
+    #[serde(default, deserialize_with = "port")]
     pub(super) ready_port: Option<NonZeroU16>,
     /// The node is ready when it has printed a line that contains this text.
     pub(super) ready_log: Option<String>,
@@ -47,6 +50,7 @@ pub(super) struct ServerFile {
     /// The default of `--workload`.
     pub(super) workload: Option<String>,
     /// The default of `--node-count`.
+    #[serde(default, deserialize_with = "nodes")]
     pub(super) nodes: Option<usize>,
     /// The server may exit by itself, and expects to be restarted. Such an exit then causes a
     /// warning instead of counting as a crash.
@@ -54,6 +58,7 @@ pub(super) struct ServerFile {
     pub(super) may_exit: bool,
     /// The most client processes for one node, for a client that is expensive or cannot run twice.
     /// `None` means `CLIENT_PROCESSES_MAX`.
+    #[serde(default, deserialize_with = "client_processes")]
     pub(super) client_processes: Option<usize>,
     /// A line of a server's log that matches this makes the run invalid.
     pub(super) fatal_log: Option<LogPattern>,
@@ -64,6 +69,29 @@ pub(super) struct ServerFile {
     /// `start` runs in the node's own directory.
     #[serde(skip)]
     pub(super) directory: PathBuf,
+}
+
+fn port<'de, D: Deserializer<'de>>(value: D) -> Result<Option<NonZeroU16>, D::Error> {
+    number(value, "ready-port", "a port from 1 to 65535")
+}
+
+fn nodes<'de, D: Deserializer<'de>>(value: D) -> Result<Option<usize>, D::Error> {
+    number(value, "nodes", "a whole number")
+}
+
+fn client_processes<'de, D: Deserializer<'de>>(value: D) -> Result<Option<usize>, D::Error> {
+    number(value, "client-processes", "a whole number")
+}
+
+/// Reads the number under `key`, with or without the quotes that a template may add.
+fn number<'de, D: Deserializer<'de>, T: FromStr>(
+    value: D,
+    key: &str,
+    expected: &str,
+) -> Result<Option<T>, D::Error> {
+    let Some(text) = Option::<String>::deserialize(value)? else { return Ok(None) };
+    let refusal = |_| serde::de::Error::custom(format!("the field {key} is {text:?}; give {expected}"));
+    text.trim().parse().map(Some).map_err(refusal)
 }
 
 /// A fault of the user's own.
@@ -176,13 +204,13 @@ fn clean_text(bytes: &[u8]) -> Result<String> {
     const EXPECTED: &str = "expected a YAML file with the keys start, ready-port and client";
     let limit = SERVER_FILE_BYTES_MAX;
     ensure!(bytes.len() as u64 <= limit, "it is larger than {} KiB; {EXPECTED}", limit >> 10);
-    let text = match str::from_utf8(bytes) {
-        // Plain letters in UTF-16 pass as UTF-8, but have a zero byte beside each letter.
+    let text = match text_file::read(bytes) {
+        // Without a byte-order mark, UTF-16 passes as UTF-8, but has zero bytes.
         Ok(text) if !text.contains('\0') => text,
         _ => bail!("it is not text in UTF-8; {EXPECTED}"),
     };
-    // Drop a byte order mark, and turn no-break spaces into the spaces that they look like.
-    let text = text.trim_start_matches('\u{feff}').replace('\u{a0}', " ");
+    // Turn no-break spaces into the spaces that they look like.
+    let text = text.replace('\u{a0}', " ");
     ensure!(!text.trim().is_empty(), "it is empty; {EXPECTED}");
     // Each line loses its trailing white space. A backslash continues a shell command on the next
     // line only if no space follows it.
@@ -201,6 +229,9 @@ fn explain(message: &str) -> anyhow::Error {
     if message.contains("field") {
         return anyhow::anyhow!("{message}");
     }
+    if message.contains("bool") {
+        return anyhow::anyhow!("{message}; may-exit and stop take true or false, without quotes");
+    }
     // Any other message is probably about the syntax of YAML, which a shell command easily breaks.
     anyhow::anyhow!(
         "{message}; a command with quotes or colons goes on its own line below `start: |`, indented with spaces"
@@ -214,6 +245,22 @@ mod tests {
     fn fatal_log(value: &str) -> Result<LogPattern> {
         let text = format!("start: a\nfatal-log: {value}\nclient: b\nready-port: 1");
         Ok(ServerFile::parse(text.as_bytes())?.fatal_log.unwrap())
+    }
+
+    #[test]
+    fn a_number_may_have_quotes() {
+        let parse = |port: &str| {
+            let text = format!("start: a\nclient: b\nnodes: '3'\nready-port: {port}");
+            ServerFile::parse(text.as_bytes())
+        };
+        for port in ["7000", "\"7000\"", "'7000'"] {
+            let file = parse(port).unwrap();
+            assert_eq!((file.ready_port, file.nodes), (NonZeroU16::new(7000), Some(3)));
+        }
+        for port in ["0", "70000", "\"$PORT\""] {
+            let error = parse(port).unwrap_err().to_string();
+            assert!(error.contains("ready-port") && !error.contains("start: |"), "{error}");
+        }
     }
 
     /// The flag `x` joins only the lines on which it is in effect.

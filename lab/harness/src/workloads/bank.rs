@@ -170,6 +170,7 @@ impl Ledger for Transfers {
         // While one node has the right balances, the others may only lag behind it.
         if wrong_reads.len() < self.final_reads.len() {
             audit.late = 1;
+            audit.is_unsettled = true;
             audit.lagging_node = Some(*node);
         } else {
             audit.lost = 1;

@@ -2,7 +2,7 @@
 //! reads lack. The checker cannot always do that, because weak consistency models allow a write
 //! that is never seen. The method is our own.
 //!
-//! Each write of a key has a value of its own, so a final read shows which writes it has. Two rules
+//! Each write of a key has a value of its own, so a final read shows which writes it has. Three rules
 //! avoid false accusations:
 //!
 //! - A register keeps only one value. So its final read lacks a write only if it has no value, or
@@ -10,6 +10,8 @@
 //! - Where reads may be stale, the newest writes may not be visible on any node yet. A write then
 //!   counts as lost only if the final reads have a write that began after its end. For example,
 //!   after the appends 1, 2, 3 and 4, final reads of `[1, 3]` show that 2 is lost, but 4 only late.
+//! - If a read of the run has missed a write that a later read returned, the store is known to
+//!   serve stale reads, perhaps key by key. Only a later write of the same key then shows a loss.
 //!
 //! An audit looks up each write once in each final read of its key.
 
@@ -48,6 +50,8 @@ struct Write {
     is_acknowledged: bool,
     /// Whether any read, final or not, has returned the value.
     was_read: bool,
+    /// Whether a read that began after the acknowledgement has lacked the value.
+    was_missed: bool,
 }
 
 struct FinalRead {
@@ -73,6 +77,10 @@ enum Presence {
     Late {
         node: usize,
     },
+    /// No node has it, although it is not among the last writes. It is lost, or the reads are stale.
+    Overdue {
+        node: usize,
+    },
     /// No node has it, and that cannot be a delay.
     Gone,
 }
@@ -88,11 +96,13 @@ pub(super) struct Writes {
     data: Data,
     freshness: Freshness,
     keys: BTreeMap<u64, KeyRecord>,
+    /// Whether a read has returned a write that an earlier read had missed.
+    has_stale_reads: bool,
 }
 
 impl Writes {
     pub(super) fn new(data: Data, freshness: Freshness) -> Writes {
-        Writes { data, freshness, keys: BTreeMap::new() }
+        Writes { data, freshness, keys: BTreeMap::new(), has_stale_reads: false }
     }
 
     /// Compares the write of `value` by `origin` with the final reads of its key.
@@ -119,10 +129,31 @@ impl Writes {
         let is_nowhere = lacking.len() == record.final_reads.len();
         let has_later_survivor = newest_survivor.is_some_and(|start| start > origin.time.end);
         let should_be_visible = self.freshness == Freshness::Current || has_later_survivor;
-        if is_nowhere && should_be_visible {
-            Presence::Gone
+        let node = first_lacking.origin.node;
+        if !is_nowhere || !should_be_visible {
+            Presence::Late { node }
+        } else if self.has_stale_reads && newest_survivor_of(record) <= Some(origin.time.end) {
+            Presence::Overdue { node }
         } else {
-            Presence::Late { node: first_lacking.origin.node }
+            Presence::Gone
+        }
+    }
+
+    /// Marks the acknowledged writes of `key` that a read lacks. A set needs no such marks, because
+    /// its final reads wait until the replicas agree.
+    fn note_missed(&mut self, key: u64, read: &FinalRead) {
+        let Some(record) = self.keys.get(&key).filter(|_| self.data != Data::Set) else { return };
+        let is_missed = |(value, write): &(&i64, &Write)| {
+            write.origin.as_ref().is_some_and(|origin| {
+                write.is_acknowledged
+                    && origin.time.end < read.origin.time.start
+                    && !self.reflects(record, read, **value, origin)
+            })
+        };
+        let missed: Vec<i64> = record.writes.iter().filter(is_missed).map(|(value, _)| *value).collect();
+        let writes = &mut self.keys.entry(key).or_default().writes;
+        for value in missed {
+            writes.entry(value).or_default().was_missed = true;
         }
     }
 
@@ -158,15 +189,7 @@ impl Writes {
     /// the whole store as it was at some earlier time. So even stale final reads should have the
     /// writes of all keys that had ended by then.
     fn start_of_newest_survivor(&self) -> Option<Duration> {
-        let mut newest = None;
-        for record in self.keys.values() {
-            for value in record.final_reads.values().flat_map(|read| &read.values) {
-                if let Some(Write { origin: Some(origin), .. }) = record.writes.get(value) {
-                    newest = newest.max(Some(origin.time.start));
-                }
-            }
-        }
-        newest
+        self.keys.values().filter_map(newest_survivor_of).max()
     }
 
     /// Describes a lost write in the audit, and cites it with a final read that lacks it.
@@ -195,6 +218,12 @@ impl Writes {
             audit.cited.push(cite(&read.origin, &action, nodes));
         }
     }
+}
+
+/// The time at which the newest write was sent that a final read of this key has returned.
+fn newest_survivor_of(record: &KeyRecord) -> Option<Duration> {
+    let survivors = record.final_reads.values().flat_map(|read| &read.values);
+    survivors.filter_map(|value| Some(record.writes.get(value)?.origin.as_ref()?.time.start)).max()
 }
 
 fn cite(origin: &Origin, action: &str, nodes: &[String]) -> CitedOperation {
@@ -258,13 +287,18 @@ impl Ledger for Writes {
                     write.is_acknowledged = result.is_some();
                 } else {
                     write.was_read = true;
+                    self.has_stale_reads |= write.was_missed;
                 }
             }
-            // A final read without a reply shows nothing, and must not count as an empty key.
-            if request.is_final && result.is_some() {
-                values.sort_unstable();
-                let read = FinalRead { origin: origin.clone(), values };
-                record.final_reads.insert(origin.node, read);
+            // A read without a reply shows nothing, and must not count as an empty key.
+            if access.is_write || result.is_none() {
+                continue;
+            }
+            values.sort_unstable();
+            let read = FinalRead { origin: origin.clone(), values };
+            self.note_missed(access.key, &read);
+            if request.is_final {
+                self.keys.entry(access.key).or_default().final_reads.insert(origin.node, read);
             }
         }
     }
@@ -289,12 +323,22 @@ impl Ledger for Writes {
                 match presence {
                     Presence::Unchecked => {}
                     Presence::Everywhere => audit.read_back += 1,
-                    Presence::Late { node } => {
+                    Presence::Late { node } | Presence::Overdue { node } => {
+                        audit.is_unsettled |= matches!(presence, Presence::Overdue { .. });
                         audit.late += 1;
                         audit.lagging_node.get_or_insert(node);
                     }
                     Presence::Gone => lost.push(LostWrite { key, value, origin }),
                 }
+            }
+        }
+        // Registers may differ without a late write: each node may have a value of its own.
+        for record in self.keys.values() {
+            let mut reads = record.final_reads.values();
+            let Some(first) = reads.next() else { continue };
+            if let Some(other) = reads.find(|other| other.values != first.values) {
+                audit.is_unsettled = true;
+                audit.lagging_node.get_or_insert(other.origin.node);
             }
         }
         audit.lost = lost.len() as u64;

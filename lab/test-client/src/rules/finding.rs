@@ -63,8 +63,8 @@ impl Rule {
             }
             Rule::DoubleWrite => {
                 "A write that timed out may have been applied. Write a unique request ID in the \
-                 transaction, and read it before you retry. Ignore this warning if the second write \
-                 is a new change."
+                 transaction, and read it before you retry. If the second write is harmless or a \
+                 new change, pass --allow double-write."
             }
             Rule::SilentWatch => {
                 "Require a leader, and watch again when the watch ends. In Go, use \
