@@ -22,6 +22,9 @@ use crate::{lookalikes, sort};
 /// The number of warnings after which unknown fields get no further one.
 const UNKNOWN_FIELDS_LISTED: usize = 8;
 
+/// The end of the warning about an unknown field.
+pub(crate) const UNKNOWN_FIELD: &str = "is unknown, and was not checked";
+
 /// Collects operations and builds a [`History`].
 pub struct Builder {
     history: History,
@@ -118,6 +121,7 @@ impl Builder {
                     "completed at {completed}, before it was invoked at {invoked}; taken as completed at {invoked}"
                 )
             });
+            self.withhold(Withholds::Passes, "an operation completes before its invocation");
             operation.completed = invoked;
         }
         self.history.operations.push(operation);
@@ -178,6 +182,11 @@ impl Builder {
             self.warn(WarningKind::Ignored, line, || {
                 format!("process {name} completes a call that it never made; left out")
             });
+            // Such a read may be stale, and such a write may explain what others have read.
+            if matches!(outcome, Outcome::Ok(_)) {
+                let reason = format!("the reply in line {line} has no call");
+                self.withhold(Withholds::AllVerdicts, &reason);
+            }
             return;
         };
         if let Some(call) = call {
@@ -227,10 +236,28 @@ impl Builder {
         }
     }
 
+    /// Warns of something that was not compared, and withholds the verdicts that depend on it.
+    /// `message` should not vary with the operation, because repetitions are counted.
+    pub(crate) fn doubt(&mut self, withholds: Withholds, line: u32, message: &str) {
+        self.warn_separately(line, message);
+        match line {
+            0 => self.withhold(withholds, message),
+            _ => self.withhold(withholds, &format!("{message} (line {line})")),
+        }
+    }
+
+    /// Keeps the first reason for each kind of doubt.
+    fn withhold(&mut self, withholds: Withholds, reason: &str) {
+        let doubts = &mut self.history.doubts;
+        if doubts.iter().all(|doubt| doubt.withholds != withholds) {
+            doubts.push(Doubt { reason: reason.to_owned(), withholds });
+        }
+    }
+
     /// Warns of a field that the format does not have. Only the first few names are listed, because
     /// an input may have a new one in every line.
     pub(crate) fn warn_of_unknown_field(&mut self, name: &str) {
-        let message = format!("the field {name:?} is unknown, and was not checked");
+        let message = format!("the field {name:?} {UNKNOWN_FIELD}");
         let is_new = self.separate_warnings.iter().all(|known| known.message != message);
         if is_new && self.separate_warnings.len() < UNKNOWN_FIELDS_LISTED {
             let kind = WarningKind::Ignored;

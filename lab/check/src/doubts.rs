@@ -7,13 +7,14 @@
 //! An operation *succeeded* if it got a reply, even a reply that says that a comparison was false.
 //! Otherwise it failed or timed out.
 
+use crate::builder::UNKNOWN_FIELD;
 use crate::etcd::{
     self, COUNT_ONLY, Change, Previous, Range, RangeReply, ReplyBody, Request, TxnOp, TxnReply,
     UNRECORDED, WatchStream,
 };
 use crate::history::{
     Access, AccessKind, Call, History, ModelKind, Operation, Outcome, Reply, Value, Warning,
-    WarningKind,
+    WarningKind, Withholds,
 };
 use crate::linearizable::revisions;
 use crate::model::store::Origin;
@@ -27,14 +28,10 @@ const CONCLUSIVE_ATTEMPTS: usize = 4;
 /// always have some failures, so only an extreme share deserves a warning.
 const ATTEMPTS_PER_SUCCESS: usize = 10;
 
-/// An importer's warnings about a field that may change what the store must answer.
-pub(crate) const UNKNOWN_IN_REQUEST: &str = "a request has a field that the model does not know";
-pub(crate) const UNKNOWN_IN_WATCH: &str = "a watch has a field that the model does not know";
-
-/// An unknown verdict if the history has the warning `doubt`.
-pub(crate) fn withheld_for(history: &History, doubt: &str) -> Option<Verdict> {
-    let warning = history.warnings.iter().find(|warning| warning.message == doubt)?;
-    let progress = warning.message.clone();
+/// An unknown verdict if the history has a doubt of this kind.
+pub(crate) fn withheld(history: &History, withholds: Withholds) -> Option<Verdict> {
+    let doubt = history.doubts.iter().find(|doubt| doubt.withholds == withholds)?;
+    let progress = doubt.reason.clone();
     Some(Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress }))
 }
 
@@ -136,18 +133,63 @@ fn none_succeeded(attempts: usize, group: &str) -> Option<String> {
     Some(format!("none of the {attempts} {group} succeeded"))
 }
 
-const UNCOMPARED_IN_WATCHES: &str = "the arrival times of watch events are not compared with \
-    writes and reads, and the header revision of a response with events may be too high";
-const UNCOMPARED_IN_LEASES: &str =
-    "a lease that ends early is not detected if only reads show the loss of its keys";
+/// The name under which [`Lacking`] lists the reads that have no result.
+const RESULTS: &str = "results of reads";
 
-/// Warnings that name what was not compared, because the history lacks it or no check covers it.
-pub(crate) fn unrecorded(history: &History) -> Vec<Warning> {
+/// The reason to doubt a history whose replies lack what a check must compare. A missing revision or
+/// version is no such reason by itself: the checks then try every order that the values allow.
+pub(crate) fn uncompared_results(history: &History) -> Option<String> {
+    let Lacking(names) = lacking(history);
+    if names.contains(&RESULTS) || names.contains(&"pairs") {
+        return Some("some reads have no recorded result".into());
+    }
+    // The recorder may have written the missing field under a name of its own.
+    let has_unknown_field =
+        history.warnings.iter().any(|warning| warning.message.ends_with(UNKNOWN_FIELD));
+    let name = names.first().filter(|_| has_unknown_field)?;
+    Some(format!("some replies lack \"{name}\", which an unknown field may hold"))
+}
+
+/// The reason why the replies and events of a history cannot show that no lease ended early.
+pub(crate) fn untimed_leases(history: &History) -> Option<String> {
+    let has_no_ttl = |operation: &Operation| {
+        matches!(&operation.call, Call::Etcd(request) if matches!(**request, Request::LeaseGrant { ttl: ..=0, .. }))
+    };
+    if history.operations.iter().any(|operation| operation.is_ok() && has_no_ttl(operation)) {
+        return Some("the time to live of a lease is not recorded".into());
+    }
+    lacks_revisions(history).then(|| "replies without a revision do not show when a lease ended".into())
+}
+
+/// The reason why the arrival of watch events cannot be compared with later reads.
+pub(crate) fn unordered_arrivals(history: &History) -> Option<String> {
+    let mut responses = history.watches.iter().flat_map(|stream| &stream.responses);
+    let has_arrival = responses.any(|response| response.time != 0 && !response.events.is_empty());
+    (has_arrival && lacks_revisions(history))
+        .then(|| "replies without a revision are not compared with the arrival of events".into())
+}
+
+/// Whether a read or a write of keys was answered without a revision.
+fn lacks_revisions(history: &History) -> bool {
+    history.operations.iter().any(|operation| match (&operation.call, operation.reply()) {
+        (Call::Etcd(request), Some(Reply::Etcd(reply))) => {
+            reply.revision <= 0
+                && !reply.body.is_refusal()
+                && matches!(
+                    **request,
+                    Request::Range(_) | Request::Put(_) | Request::Delete(_) | Request::Txn(_)
+                )
+        }
+        _ => false,
+    })
+}
+
+fn lacking(history: &History) -> Lacking {
     let mut lacking = Lacking::default();
     for operation in &history.operations {
         match (&operation.call, operation.reply()) {
             (Call::Read | Call::Dequeue, Some(Reply::Done)) => {
-                lacking.note(true, "results of reads")
+                lacking.note(true, RESULTS)
             }
             (Call::Read, Some(Reply::Values(pair))) if history.model == ModelKind::Versioned => {
                 lacking.note(pair.first() == Some(&Value::NIL), "versions");
@@ -156,13 +198,19 @@ pub(crate) fn unrecorded(history: &History) -> Vec<Warning> {
                 let is_open = |access: &Access| {
                     matches!(access.kind, AccessKind::Read(None) | AccessKind::ReadList(None))
                 };
-                lacking.note(accesses.iter().any(is_open), "results of reads");
+                lacking.note(accesses.iter().any(is_open), RESULTS);
             }
             (Call::Etcd(request), Some(Reply::Etcd(reply))) => lacking.in_reply(request, reply),
             _ => {}
         }
     }
     history.watches.iter().for_each(|stream| lacking.in_stream(stream));
+    lacking
+}
+
+/// Warnings that name what was not compared, because the history lacks it.
+pub(crate) fn unrecorded(history: &History) -> Vec<Warning> {
+    let lacking = lacking(history);
     let mut messages = Vec::new();
     if !lacking.0.is_empty() {
         let names = lacking.0.join(", ");
@@ -180,12 +228,6 @@ pub(crate) fn unrecorded(history: &History) -> Vec<Warning> {
                 "no request is recorded, so events are compared only with one another".into(),
             );
         }
-    }
-    if !history.watches.is_empty() && !history.operations.is_empty() {
-        messages.push(UNCOMPARED_IN_WATCHES.into());
-    }
-    if history.operations.iter().any(is_grant) {
-        messages.push(UNCOMPARED_IN_LEASES.into());
     }
     let warning = |message| Warning { kind: WarningKind::Assumption, line: 0, message, count: 1 };
     messages.into_iter().map(warning).collect()
@@ -206,7 +248,7 @@ impl Lacking {
         self.note(reply.revision <= 0 && !reply.body.is_refusal(), "revision");
         match (request, &reply.body) {
             (Request::Range(_) | Request::Txn(_), ReplyBody::Nothing) => {
-                self.note(true, "results of reads");
+                self.note(true, RESULTS);
             }
             (Request::Range(range), ReplyBody::Range(found)) => self.in_range(range, found),
             (_, ReplyBody::Deleted(count)) => self.note(*count == UNRECORDED, "deleted"),
@@ -218,7 +260,7 @@ impl Lacking {
                         (TxnOp::Range(range), Some(TxnReply::Range(found))) => {
                             self.in_range(range, found);
                         }
-                        (TxnOp::Range(_), _) => self.note(true, "results of reads"),
+                        (TxnOp::Range(_), _) => self.note(true, RESULTS),
                         (TxnOp::Delete(_), Some(TxnReply::Deleted(0..))) | (TxnOp::Put(_), _) => {}
                         (TxnOp::Delete(_), _) => self.note(true, "deleted"),
                     }

@@ -119,6 +119,13 @@ pub struct Txn {
     pub otherwise: Box<[TxnOp]>,
 }
 
+impl Txn {
+    /// The operations that run if the comparisons have `succeeded`, or if they have not.
+    pub(crate) fn branch(&self, succeeded: bool) -> &[TxnOp] {
+        if succeeded { &self.then } else { &self.otherwise }
+    }
+}
+
 /// One comparison of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Compare {

@@ -332,6 +332,36 @@ impl WarningKind {
     }
 }
 
+/// A part of the input that the importer could not compare with anything, and that may hide a
+/// violation. Each doubt has a [`Warning`] with the same sentence.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Doubt {
+    pub(crate) reason: String,
+    pub(crate) withholds: Withholds,
+}
+
+/// The verdicts that a [`Doubt`] makes unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Withholds {
+    /// A violation is real, but no property counts as met.
+    Passes,
+    /// The guarantees of watches and leases are unknown. The other properties are not affected.
+    WatchVerdicts,
+    /// The operations may have had another effect than the history says, so a violation may be false.
+    AllVerdicts,
+}
+
+/// The numbers of an input's entries that were skipped, because they are no operations on the store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
+pub struct Skipped {
+    /// Events of the process `nemesis`, which injects faults.
+    pub nemesis: u64,
+    /// Objects without a process and a function, and the other messages of a log.
+    pub notes: u64,
+    /// Entries whose function is `ignore`, or is mapped to it.
+    pub ignored: u64,
+}
+
 /// The operations of one run, with the tables that give their numbers a meaning.
 ///
 /// Invariants: `operations` are sorted by `invoked`, with ties in input order, so the operations of
@@ -361,6 +391,9 @@ pub struct History {
     pub warnings: Vec<Warning>,
     /// Recorded watch streams, for the watch and lease checks; empty for most formats.
     pub watches: Vec<etcd::WatchStream>,
+    /// The entries of the input that are no operations.
+    pub skipped: Skipped,
+    pub(crate) doubts: Vec<Doubt>,
 }
 
 impl History {
@@ -398,6 +431,8 @@ impl History {
             processes: Table::default(),
             warnings: Vec::new(),
             watches: Vec::new(),
+            skipped: Skipped::default(),
+            doubts: Vec::new(),
         }
     }
 
@@ -434,6 +469,8 @@ impl History {
             processes: self.processes.clone(),
             warnings: Vec::new(),
             watches: Vec::new(),
+            skipped: Skipped::default(),
+            doubts: Vec::new(),
         }
     }
 

@@ -16,7 +16,7 @@ use serde::Serialize;
 use crate::assessment::{Assessment, Requirement};
 use crate::explain;
 use crate::guarantees::GuaranteeFinding;
-use crate::history::{Datum, History, Warning};
+use crate::history::{Datum, History, Skipped, Warning};
 use crate::reading;
 use crate::transactions::{Anomaly, is_transactional};
 use crate::verdict::{Edge, Evidence, Finding, KeyReport, Level, Report, Staleness, Verdict};
@@ -116,6 +116,8 @@ struct AssessmentObject<'a> {
     /// The initial value of the registers, if nobody declared it: a number, or `null` for nil.
     #[serde(skip_serializing_if = "Option::is_none")]
     assumed_initial: Option<serde_json::Value>,
+    /// The numbers of the input's entries that are no operations.
+    skipped: Skipped,
 }
 
 /// The verdicts on transactions, under the names that are usual for isolation levels.
@@ -265,6 +267,7 @@ pub fn assessment_line(assessment: &Assessment<'_>) -> String {
         single_access: if isolation.is_empty() { None } else { Some(transaction_levels(holds)) },
         guarantees: guarantee_verdicts,
         assumed_initial: recording.assumed_initial().map(number_or_null),
+        skipped: history.skipped,
     })
 }
 

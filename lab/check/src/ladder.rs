@@ -21,7 +21,7 @@ use std::time::Duration;
 use crate::budget::Budget;
 use crate::evidence::without_success;
 use crate::guarantees::balances;
-use crate::history::{Call, Clock, History, Key, ModelKind, Time, Warning, WarningKind};
+use crate::history::{Call, Clock, History, Key, ModelKind, Time, Warning, WarningKind, Withholds};
 use crate::html::report_of;
 use crate::linearizable::revisions::{self, Binds};
 use crate::linearizable::{self, PartVerdict};
@@ -73,7 +73,7 @@ pub(crate) fn check_with_final_reads(
     {
         return with_same_verdict_on_all_levels(history, &unknown);
     }
-    if let Some(unknown) = doubts::withheld_for(history, doubts::UNKNOWN_IN_REQUEST) {
+    if let Some(unknown) = doubts::withheld(history, Withholds::AllVerdicts) {
         let watch = watch::check_within(history, budget);
         return Report { watch, ..with_same_verdict_on_all_levels(history, &unknown) };
     }
@@ -82,12 +82,19 @@ pub(crate) fn check_with_final_reads(
     }
     let mut ladder = Ladder::new(&Level::ALL, budget);
     let (verdict, algorithm, key_verdicts) = linearizable::check_parts(history, budget);
+    let watch = watch::check_within(history, budget);
+    let verdict = watch::with_arrivals(history, verdict, || watch.clone());
     ladder.record(Level::Linearizable, verdict, algorithm, begin);
     ladder.judge_causal_and_sequential(history);
     let staleness = ladder.judge_eventual(history, marked);
+    for finding in &mut ladder.findings {
+        if let Verdict::Violated(evidence) = &mut finding.verdict {
+            registers::explain_wrong_number(history, evidence);
+        }
+    }
     Report {
         keys: key_reports(history, key_verdicts, budget),
-        watch: watch::check_within(history, budget),
+        watch,
         staleness,
         elapsed: budget.watcher.now().saturating_sub(begin),
         ..report_of(history, ladder.finish())

@@ -2,7 +2,7 @@
 //! `assessment`.
 
 use crate::guarantees::log::Log;
-use crate::history::{Call, Datum, History, ModelKind, Time};
+use crate::history::{Call, Datum, History, ModelKind, Time, Withholds};
 use crate::{doubts, reading};
 
 /// A history, with what its input says beyond the operations.
@@ -88,7 +88,12 @@ impl Recording {
                 "the reply to the transaction in line {line} has other steps than its call"
             )),
             // A store that refuses all reads, or all writes, passes every check.
-            None => doubts::one_sided(&self.history),
+            None => (self.history.doubts.iter())
+                .find(|doubt| doubt.withholds != Withholds::WatchVerdicts)
+                .map(|doubt| doubt.reason.clone())
+                .or_else(|| doubts::one_sided(&self.history))
+                .or_else(|| doubts::uncompared_results(&self.history).filter(|_| self.has_model()))
+                .or_else(|| doubts::unordered_arrivals(&self.history)),
         }
     }
 

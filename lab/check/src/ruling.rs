@@ -17,7 +17,7 @@ use crate::history::{History, ModelKind, is_transactional};
 use crate::html::report_of;
 use crate::transactions::{self, Judge};
 use crate::verdict::{Evidence, Finding, Level, Report, Verdict};
-use crate::{convergence, explain, linearizable};
+use crate::{convergence, explain, linearizable, watch};
 
 /// Whether a recording meets one requirement, and why not.
 ///
@@ -190,7 +190,7 @@ fn check_level_alone(recording: &Recording, level: Level, budget: &Budget<'_>) -
         // A bank has a checker of its own, which the assessment runs.
         (Level::Linearizable, model) if !is_transactional(model) => {
             let (verdict, _algorithm) = linearizable::check(history, budget);
-            Some(verdict)
+            Some(watch::with_arrivals(history, verdict, || watch::check_within(history, budget)))
         }
         _ => None,
     }

@@ -107,12 +107,13 @@ fn access_from_raw(builder: &mut Builder, access: RawValue) -> Result<Access, Ex
         RawValue::List(parts) => parts.into_vec(),
         _ => return Err(EXPECTED.into()),
     };
-    let Ok([RawValue::One(f), RawValue::One(key), value]) = <[RawValue; 3]>::try_from(parts) else {
+    let Ok([RawValue::One(f), key, value]) = <[RawValue; 3]>::try_from(parts) else {
         return Err(EXPECTED.into());
     };
     // The function and the key were interned as values, like every scalar of a raw value. Keys
     // have a table of their own, so the key is looked up and interned again.
     let name = builder.history_mut().value(f).to_string();
+    let key = key.into_value(builder);
     let key_name = builder.history_mut().value(key).clone();
     let key = builder.key(key_name);
     let kind = match name.as_str() {

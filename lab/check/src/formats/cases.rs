@@ -71,7 +71,9 @@ fn parse_case<'a>(
         let passed = &piece.text.as_bytes()[counted_until..start];
         line += passed.iter().filter(|byte| **byte == b'\n').count() as u32;
         counted_until = start;
-        buffer.add_operation(operation, piece.text, line)?;
+        if !buffer.skips(operation) {
+            buffer.add_operation(operation, piece.text, line)?;
+        }
     }
     if let Some(model) = case.get_some("model") {
         buffer.declared_model = Some(lines::parse_model(model)?);

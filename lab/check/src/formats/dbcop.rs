@@ -45,10 +45,6 @@ pub(super) fn read(
         // The splitter does not return the outermost array of an input, but each of its members.
         // So an array here is one bare session, and not the array of all sessions.
         if form.seq().is_some() {
-            // Other formats refuse an input of more than `options::OPERATIONS_MAX` operations, to
-            // bound memory. This file has no such check, so bare sessions accumulate without a
-            // limit. That is deliberate: release 0.4 read any number of them, and a history that it
-            // read must stay readable.
             add_session(&mut bare_sessions, &form, piece.place.line).map_err(locate)?;
         } else {
             let sessions = parse_history(&form, name, piece.place.line).map_err(locate)?;

@@ -5,7 +5,6 @@
 //!
 //! The reader tells the notations of one `Format` apart later.
 
-use super::encoding::UTF8_BOM;
 use super::error::{ImportError, Place, found};
 use super::options::Format;
 use super::{dbcop_text, jepsen_log, plume, textbook};
@@ -27,15 +26,14 @@ const EXPECTED: &str = "a history: EDN or JSON operations ('{', '[', '('), or li
     (P1: write(x,1) -> read(y,0))";
 
 /// Detects the format of an input from its first bytes, which must not be compressed.
-pub fn detect(head: &[u8]) -> Result<Format, ImportError> {
-    // Text has no zero bytes. UTF-16 has some, but the reader converts it to UTF-8 first.
-    if let Some(zero) = head.iter().position(|byte| *byte == 0) {
+pub fn detect(text: &[u8]) -> Result<Format, ImportError> {
+    // Text has no zero bytes. The reader converts UTF-16 first, if it has a byte-order mark.
+    if let Some(zero) = text.iter().position(|byte| *byte == 0) {
         let expected =
-            "a history as text or gzip, but the input is binary; unpack other archives first";
-        return Err(error_after(&head[..zero], expected));
+            "a history as text or gzip, but the input is binary, or UTF-16 without a \
+            byte-order mark; unpack other archives first, and save text as UTF-8";
+        return Err(error_after(&text[..zero], expected));
     }
-    // Some editors put an invisible byte-order mark before the text.
-    let text = head.strip_prefix(UTF8_BOM).unwrap_or(head);
     // A line in textbook notation starts with the name of a process, and the prefix of a log
     // message can be mistaken for one. So a text that fits both is a Jepsen log.
     if textbook::recognizes(text) && !is_jepsen_log(text) {
@@ -135,12 +133,13 @@ fn detect_json(content: &[u8]) -> Format {
         return Format::Dbcop;
     }
     let text = String::from_utf8_lossy(content);
+    let text = without_leading_notes(&text);
     // If the first line is long, it is taken for a whole object, and only that line is searched.
     // Then a field inside the value of a later operation cannot suggest the wrong format. A short
     // line, such as `{`, starts an object whose end is not known, so the whole head is searched.
     let first_object = match text.split_once('\n') {
         Some((line, _)) if line.len() > SHORT_LINE_BYTES => line,
-        _ => &*text,
+        _ => text,
     };
     let has = |name: &str| !values_of(first_object, name).is_empty();
     // etcd's robustness tests write two kinds of files. An operation in `operations.json` has a
@@ -172,6 +171,26 @@ fn detect_json(content: &[u8]) -> Format {
     // `start`. So `invoke` proves an event, even if its value happens to have a field `start`.
     let is_invoke = types.iter().any(|value| value.starts_with("\"invoke\""));
     if is_invoke || !has("start") { Format::Events } else { Format::Synod }
+}
+
+/// Removes the first lines if each is a whole object that the importers skip: a note, or an event of
+/// the nemesis. Its fields say nothing about the format.
+fn without_leading_notes(json: &str) -> &str {
+    const FIELDS_OF_FORMATS: [&str; 10] =
+        ["process", "f", "synod", "watch", "ops", "params", "events", "ClientId", "Request", "start"];
+    let mut rest = json;
+    while let Some((line, after)) = rest.split_once('\n') {
+        let object = line.trim().trim_start_matches('[').trim_end_matches(',');
+        let is_nemesis = values_of(line, "process").iter().any(|it| it.starts_with("\"nemesis\""));
+        let is_note = FIELDS_OF_FORMATS.iter().all(|name| values_of(line, name).is_empty())
+            && !line.contains("\"invoke\"");
+        let is_skipped = object.starts_with('{') && object.ends_with('}') && (is_nemesis || is_note);
+        if !is_skipped || after.trim().is_empty() {
+            break;
+        }
+        rest = after;
+    }
+    rest
 }
 
 /// For each field with this name, the rest of `json` from the field's value on. The colon tells a

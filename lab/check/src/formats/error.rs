@@ -102,9 +102,14 @@ const QUOTED_CHARACTERS: usize = 40;
 /// but found "<html>"
 /// ```
 pub(super) fn found(unread: &str) -> String {
+    format!(",\nbut found {}", quoted(unread))
+}
+
+/// The beginning of the first line of `unread`, in quotes.
+pub(super) fn quoted(unread: &str) -> String {
     let line = unread.lines().next().unwrap_or_default().trim_end();
     if line.is_empty() {
-        return ",\nbut found the end of the line".to_owned();
+        return "the end of the line".to_owned();
     }
     let mut quoted = String::new();
     for letter in line.chars().take(QUOTED_CHARACTERS) {
@@ -112,7 +117,7 @@ pub(super) fn found(unread: &str) -> String {
         quoted.push(if letter.is_control() { ' ' } else { letter });
     }
     let more = if line.chars().count() > QUOTED_CHARACTERS { "…" } else { "" };
-    format!(",\nbut found \"{quoted}{more}\"")
+    format!("\"{quoted}{more}\"")
 }
 
 /// The error of a function that does not know its place in the input: a phrase that follows the

@@ -19,11 +19,10 @@
 //! `fields::check` refuses an object in which the name of a field looks misspelt, because that
 //! field would otherwise count as missing.
 
-use super::fields;
+use super::fields::{self, UNKNOWN_IN_REQUEST, UNKNOWN_IN_WATCH};
 use super::form::{Form, Malformed, datum};
 use super::times::TimeScale;
 use crate::builder::Builder;
-use crate::doubts::{UNKNOWN_IN_REQUEST, UNKNOWN_IN_WATCH};
 use crate::etcd::*;
 use crate::history::{Datum, Key, Value};
 
@@ -285,8 +284,7 @@ fn watch_response(
     let kind = if is_progress { ResponseKind::Progress } else { ResponseKind::Events };
     let events = array(builder, object, "events", watch_event)?;
     let revision = number(object, "revision", 0)?;
-    // Only the check for leases that expire too early uses the time, so a response may lack it.
-    // That check skips a response with the time 0.
+    // A response may lack its time. The checks that use times skip a response with the time 0.
     let time = match object.get_some("time") {
         Some(time) => time_scale.ticks(time, "time")?,
         None => 0,

@@ -25,6 +25,7 @@ use super::pipeline::for_each_form;
 use super::raw::RawValue;
 use super::replay::{Event, EventType, Refusal};
 use super::script::Script;
+use super::skipped;
 use super::times::TimeScale;
 use crate::builder::Builder;
 use crate::history::{ModelKind, Time};
@@ -47,6 +48,7 @@ pub(super) fn read(
         field_checker: FieldChecker::new(&fields::EVENT),
         mapping: plan.mapping,
         time_scale: TimeScale::default(),
+        first_note: None,
     };
     for_each_form(input, notation, format, |piece, form| {
         let added = parser.add_event(form, piece.text, piece.place.line);
@@ -57,7 +59,8 @@ pub(super) fn read(
         Ok(())
     })?;
     if parser.script.is_empty() {
-        return Err(ImportError::new(format, Place::START, "operations, but there are none"));
+        let expected = skipped::expected_operations(parser.first_note.as_deref());
+        return Err(ImportError::new(format, Place::START, expected));
     }
     parser.script.finish(plan)
 }
@@ -69,6 +72,8 @@ struct EventParser<'a> {
     /// The user's names for functions.
     mapping: &'a Mapping,
     time_scale: TimeScale,
+    /// The field names of the first note, for the error if there is nothing else.
+    first_note: Option<String>,
 }
 
 impl EventParser<'_> {
@@ -77,14 +82,19 @@ impl EventParser<'_> {
         if map.map().is_none() {
             return Err(map.expected("an operation as a map"));
         }
-        self.field_checker.check(&mut self.script.builder, map)?;
-        // An event that no client made is not an operation on the store, and is skipped. But an
-        // event without the field is kept: some histories name no processes, and the script then
-        // assigns them.
-        let process = map.get("process");
-        if process.is_some_and(|process| !is_client(process)) {
+        let counts = &mut self.script.builder.history_mut().skipped;
+        if skipped::is_nemesis(map) {
+            counts.nemesis += 1;
             return Ok(());
         }
+        if skipped::is_note(map, &fields::EVENT, self.mapping) {
+            counts.notes += 1;
+            self.first_note.get_or_insert_with(|| skipped::field_names(map));
+            return Ok(());
+        }
+        self.field_checker.check(&mut self.script.builder, map)?;
+        // Some histories name no processes, and the script then assigns them.
+        let process = map.get("process");
         let event_type = parse_type(map)?;
         let function = match map.get_some("f") {
             Some(f) => self.mapping.function_in(f)?,
@@ -92,7 +102,12 @@ impl EventParser<'_> {
             None => Function::Txn,
         };
         if function == Function::Ignore {
+            self.script.builder.history_mut().skipped.ignored += 1;
             return Ok(());
+        }
+        if event_type == EventType::Ok {
+            let builder = &mut self.script.builder;
+            fields::doubt_misplaced_result(builder, &fields::EVENT, map, function.is_read(), line);
         }
         let value = self.parse_value(map, event_type, function, text)?;
 
@@ -160,15 +175,11 @@ impl EventParser<'_> {
     }
 }
 
-/// Whether a process is a client of the store. Jepsen also records the actions of its *nemesis*,
-/// the process that injects faults. A client has a whole number, or a name other than `nemesis`.
-/// Anything else, such as nil, names no client.
-fn is_client(process: &Form<'_>) -> bool {
-    process.int().is_some() || process.name().is_some_and(|name| name != "nemesis")
-}
+const EXPECTED_TYPE: &str = "an operation with a type, or with a start and an end \
+    (docs/reference/history-format.md)";
 
 fn parse_type(map: &Form<'_>) -> Result<EventType, Malformed> {
-    let form = map.get("type").ok_or_else(|| map.expected("an operation with a type"))?;
+    let form = map.get("type").ok_or_else(|| map.expected(EXPECTED_TYPE))?;
     let event_type = form.name().and_then(EventType::by_name);
     event_type.ok_or_else(|| form.expected("invoke, ok, fail or info as the type"))
 }

@@ -5,8 +5,10 @@
 //! called `stop`, a completed operation has an unknown outcome, which agrees with everything. So a
 //! field is refused if it resembles a missing one, and other unknown fields get a warning.
 
-use super::form::{Form, Kind, Malformed};
+use super::form::{Form, Kind, Malformed, datum};
+use super::replies::is_acknowledgement;
 use crate::builder::Builder;
+use crate::history::Withholds;
 
 /// The field names of one kind of object.
 pub(super) struct Schema {
@@ -145,22 +147,28 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Like [`check`], for a request. An unknown field may change the right reply, so it also gets the
-/// warning `doubt`, which withholds the verdict.
+/// The doubts about a field that may change what the store must answer.
+pub(super) const UNKNOWN_IN_REQUEST: (Withholds, &str) =
+    (Withholds::AllVerdicts, "a request has a field that the model does not know");
+pub(super) const UNKNOWN_IN_WATCH: (Withholds, &str) =
+    (Withholds::WatchVerdicts, "a watch has a field that the model does not know");
+
+/// Like [`check`], for a request. An unknown field may change the right reply, so it withholds
+/// verdicts.
 pub(super) fn check_request(
     builder: &mut Builder,
     schema: &Schema,
     object: &Form<'_>,
-    doubt: &str,
+    (withholds, doubt): (Withholds, &str),
 ) -> Result<(), Malformed> {
     let mut names = object.map().unwrap_or_default().iter().filter_map(|(field, _)| field.name());
     if names.any(|name| !schema.names.contains(&name) && !HARMLESS.contains(&name)) {
-        builder.warn_separately(0, doubt);
+        builder.doubt(withholds, 0, doubt);
     }
     check(builder, schema, object)
 }
 
-/// Warns of each field of an object that nothing compares there.
+/// Withholds a pass for each field of an object that nothing compares there.
 pub(super) fn warn_of_uncompared(
     builder: &mut Builder,
     object: &Form<'_>,
@@ -174,7 +182,34 @@ pub(super) fn warn_of_uncompared(
         let message = format!(
             "the field {name:?} does not belong to this kind of reply, and was not compared"
         );
-        builder.warn_separately(0, &message);
+        builder.doubt(Withholds::Passes, 0, &message);
+    }
+}
+
+/// Withholds the verdict if a successful operation may have its result in an unknown field. A read
+/// would otherwise count as a read of nil, and a refused update as one that took effect.
+pub(super) fn doubt_misplaced_result(
+    builder: &mut Builder,
+    schema: &Schema,
+    object: &Form<'_>,
+    is_read: bool,
+    line: u32,
+) {
+    const RESULTS: [&str; 9] =
+        ["result", "results", "output", "out", "ret", "return", "returned", "response", "reply"];
+    let value = object.get("value");
+    for (field, content) in object.map().unwrap_or_default() {
+        let Some(name) = field.name() else { continue };
+        if schema.names.contains(&name) || HARMLESS.contains(&name) || content.kind == Kind::Nil {
+            continue;
+        }
+        let repeats_value = || value.is_some_and(|value| datum(value) == datum(content));
+        let is_acknowledgement = || !is_read && is_acknowledgement(&datum(content));
+        let is_result = RESULTS.contains(&name) && !repeats_value() && !is_acknowledgement();
+        if is_result || (is_read && value.is_none()) {
+            let message = "an operation may have its result in an unknown field instead of \"value\"";
+            builder.doubt(Withholds::AllVerdicts, line, message);
+        }
     }
 }
 
@@ -256,6 +291,14 @@ impl Schema {
             "a field that there is instead of {name:?}, which may mean {meant:?}: {}",
             self.names.join(", ")
         ))
+    }
+
+    /// Whether an object has a field that probably stands for one of `names`.
+    pub(super) fn has_misspelt(&self, object: &Form<'_>, names: &[&str]) -> bool {
+        let fields = object.map().unwrap_or_default().iter().filter_map(|(field, _)| field.name());
+        fields
+            .filter(|field| !self.names.contains(field))
+            .any(|field| self.meant(field).is_some_and(|meant| names.contains(&meant)))
     }
 
     /// The field that an unknown name probably stands for.

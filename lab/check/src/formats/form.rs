@@ -8,12 +8,13 @@
 //! process number".
 //!
 //! The parser keeps only what a checker needs. It drops EDN's tags, and keeps characters and all
-//! numbers other than 64-bit integers as text. It also accepts what editors and spreadsheets leave
-//! in a file: no-break spaces, trailing commas, and `3.0` for 3.
+//! numbers other than 64-bit integers as text. It also accepts what editors and programs leave in a
+//! file: no-break spaces, trailing commas, `NaN`, and Clojure's patterns such as `#"\d+"`.
 
 use std::borrow::Cow;
 use std::ops::Range;
 
+use super::numbers;
 use crate::history::Datum;
 
 /// Levels of nesting in a history in JSON or EDN; this bounds the stack of the recursive parser.
@@ -55,7 +56,7 @@ pub enum Kind<'a> {
     Bool(bool),
     /// A whole number that fits into 64 bits.
     Int(i64),
-    /// Any other number, or an EDN character such as `\a`, exactly as it is written.
+    /// Any other number, an EDN character such as `\a`, or a pattern, exactly as it is written.
     Other(&'a str),
     /// A string, with its escapes resolved.
     Text(Cow<'a, str>),
@@ -270,13 +271,35 @@ impl<'a> Parser<'a> {
         Ok(Form { at, kind })
     }
 
-    /// EDN's `#{1 2}`, or the form after a tag such as `#inst`.
+    /// A form that starts with `#`: a set, a pattern, a constant, or the form after a tag.
     fn set_or_tagged(&mut self, depth: u32) -> Result<Form<'a>, Malformed> {
+        let start = self.at;
         self.at += 1;
-        if self.peek() == Some(b'{') {
-            let at = self.at as u32;
-            return Ok(Form { at, kind: self.sequence(b'}', depth)? });
+        match self.peek() {
+            Some(b'{') => {
+                let at = self.at as u32;
+                return Ok(Form { at, kind: self.sequence(b'}', depth)? });
+            }
+            Some(b'"') => self.skip_pattern()?,
+            // `##NaN`, `##Inf`, or a variable such as `#'name`.
+            Some(b'#' | b'\'') => self.skip_to_delimiter(),
+            _ => return self.tagged(depth),
         }
+        Ok(Form { at: start as u32, kind: Kind::Other(&self.text[start..self.at]) })
+    }
+
+    /// The quoted part of a pattern, whose escapes are those of regular expressions.
+    fn skip_pattern(&mut self) -> Result<(), Malformed> {
+        self.at += 1;
+        self.unescaped_run();
+        while self.eat(b'\\') {
+            self.at += self.text[self.at..].chars().next().map_or(0, char::len_utf8);
+            self.unescaped_run();
+        }
+        self.require(b'"', "a closing '\"'")
+    }
+
+    fn tagged(&mut self, depth: u32) -> Result<Form<'a>, Malformed> {
         // Skip the tag's name. A tag counts as a level of nesting, so that a long chain of tags
         // cannot overflow the stack.
         self.skip_to_delimiter();
@@ -459,6 +482,8 @@ impl<'a> Parser<'a> {
             // a read of it would be reported as returning a value that nobody wrote.
             ("nil", Notation::Edn) | ("null", _) => Ok(Kind::Nil),
             _ if is_number(atom) => Ok(number(atom)),
+            // Python writes these into JSON.
+            ("NaN" | "Infinity" | "-Infinity", Notation::Json) => Ok(Kind::Other(atom)),
             // The first byte was a delimiter, such as a stray closing bracket.
             ("", _) => Err(self.expected("a value")),
             (_, Notation::Edn) => Ok(Kind::Word(atom.strip_prefix(':').unwrap_or(atom))),
@@ -489,21 +514,14 @@ impl<'a> Parser<'a> {
 }
 
 /// Whether an atom starts like a number. The rest is not checked, because `number` keeps anything
-/// other than a 64-bit integer as text: `1.5`, `1/2` or `7N`.
+/// other than a 64-bit integer as text: `1.5`, `1/2` or `0x1F`.
 fn is_number(atom: &str) -> bool {
     matches!(atom.as_bytes(), [b'0'..=b'9', ..] | [b'-' | b'+', b'0'..=b'9', ..])
 }
 
 fn number(atom: &str) -> Kind<'_> {
-    let mut digits = atom.strip_prefix('+').unwrap_or(atom);
-    // Data frames and spreadsheets write 3 as 3.0, and a read of 3.0 must match a write of 3.
-    if let Some((whole, fraction)) = digits.split_once('.')
-        && !fraction.is_empty()
-        && fraction.bytes().all(|byte| byte == b'0')
-    {
-        digits = whole;
-    }
-    digits.parse().map_or(Kind::Other(atom), Kind::Int)
+    let whole = atom.parse().ok().or_else(|| numbers::canonical(atom)?.parse().ok());
+    whole.map_or(Kind::Other(atom), Kind::Int)
 }
 
 /// Converts a form to a key, a value or a process's name. A `Datum` is only nil, a boolean, an
@@ -513,14 +531,15 @@ pub(super) fn datum(form: &Form<'_>) -> Datum {
         Kind::Nil => Datum::Nil,
         Kind::Bool(bool) => Datum::Bool(*bool),
         Kind::Int(int) => Datum::Int(*int),
+        Kind::Other(text) if let Some(number) = numbers::canonical(text) => Datum::text(number),
         Kind::Other(text) | Kind::Word(text) => Datum::text(*text),
         Kind::Text(text) => Datum::text(&**text),
         Kind::Seq(_) | Kind::Map(_) => Datum::text(normalized_text(form)),
     }
 }
 
-/// A form as a text that does not depend on the spaces and commas in the input, so that `[1,2]` and
-/// `[1 2]` are the same key or value.
+/// A form as a text that does not depend on spaces, commas or the order of fields, so that `[1,2]`
+/// and `[1 2]` are the same key or value.
 fn normalized_text(form: &Form<'_>) -> String {
     match &form.kind {
         Kind::Seq(members) => {
@@ -528,10 +547,11 @@ fn normalized_text(form: &Form<'_>) -> String {
             format!("[{}]", texts.join(" "))
         }
         Kind::Map(entries) => {
-            let texts: Vec<String> = entries
+            let mut texts: Vec<String> = entries
                 .iter()
                 .map(|(key, value)| format!("{} {}", normalized_text(key), normalized_text(value)))
                 .collect();
+            texts.sort_unstable();
             format!("{{{}}}", texts.join(" "))
         }
         // Without its quotes, `["1"]` would equal `[1]`.

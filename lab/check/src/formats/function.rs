@@ -151,6 +151,11 @@ impl Function {
         matches!(self, Read | Generate | Dequeue | Drain | Pop | TakeMin | Acquire | Release)
     }
 
+    /// Whether a successful call returns data, which its completion has as its value.
+    pub(super) fn is_read(self) -> bool {
+        self.has_no_argument() && !matches!(self, Acquire | Release)
+    }
+
     /// Whether an operation is refused if its line has no value. This is not the opposite of
     /// `has_no_argument`: an increment, for example, may have an amount, and adds 1 without one.
     pub(super) fn requires_value(self) -> bool {

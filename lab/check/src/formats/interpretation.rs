@@ -14,6 +14,8 @@ use super::function::Function;
 use super::options::{Keys, ReadPlan};
 use super::raw::RawValue;
 use super::survey::{SetReads, Survey};
+use super::values::EXPECTED_CAS;
+use super::replies::Answered;
 use super::{accesses, initial, logs, replies};
 use crate::builder::Builder;
 use crate::doubts;
@@ -29,6 +31,8 @@ pub(super) struct Interpretation {
     is_model_declared: bool,
     workload: Workload,
     is_keyed: bool,
+    /// Whether a compare-and-set has a key in its value, although the other operations have none.
+    has_misplaced_key: bool,
     /// Whether reads and writes have lists of accesses as their values, as transactions do.
     values_are_accesses: bool,
     set_reads: SetReads,
@@ -65,6 +69,7 @@ impl Interpretation {
             is_model_declared: declared_model.is_some(),
             workload,
             is_keyed: keys == Keys::Each,
+            has_misplaced_key: survey.has_flat_cas && keys == Keys::One,
             // If a model without transactions is declared, `[[:r x 1]]` is a value like any other.
             values_are_accesses: survey.values_are_accesses(keys)
                 && declared_model.is_none_or(has_accesses),
@@ -142,22 +147,32 @@ impl Interpretation {
             let key = key_field.unwrap_or_else(|| default_key(builder));
             return Ok((key, raw));
         }
-        match raw.split_pair() {
+        match raw.split_key(builder) {
             Ok((name, value)) => Ok((self.key_named(builder, name), value)),
-            // A completion need not repeat the key of its invocation, and may be just nil. That nil
-            // is no result: a read of nil from the key 7 would be `[7 nil]`. An invocation gets
-            // here only if the user chose keyed values, and then has the default key.
+            // A call without a key gets here only if the user chose keyed values, or if it failed
+            // before its client had chosen one.
             Err(raw) if raw.is_nil() => Ok((default_key(builder), RawValue::Nothing)),
             Err(_) => Err("a value [key value], as the others of this history are".into()),
         }
     }
 
-    /// The value of a completion without its key, which the invocation has already given.
-    fn strip_key(&mut self, builder: &mut Builder, raw: RawValue) -> Result<RawValue, Expected> {
-        // The key is discarded. `Key(0)` is passed only so that `split_key` does not add the
-        // default key to a history whose operations all have a key field.
-        let (_, value) = self.split_key(builder, Some(Key(0)), raw)?;
-        Ok(value)
+    /// The key that the value of an event names, if any, and the value without it.
+    ///
+    /// A completion need not repeat the key of its invocation. If it is just nil, that is no result:
+    /// a read of nil from the key 7 would be `[7 nil]`.
+    pub(super) fn strip_key(
+        &mut self,
+        builder: &mut Builder,
+        raw: RawValue,
+    ) -> (Option<Key>, RawValue) {
+        if !self.is_keyed {
+            return (None, raw);
+        }
+        match raw.split_key(builder) {
+            Ok((name, value)) => (Some(self.key_named(builder, name)), value),
+            Err(raw) if raw.is_nil() => (None, RawValue::Nothing),
+            Err(raw) => (None, raw),
+        }
     }
 
     /// The key for the first member of a pair, which the parser has interned as a value.
@@ -187,8 +202,9 @@ impl Interpretation {
             Function::Write => Call::Write(argument.into_value(builder)),
             Function::Delete => Call::Delete,
             Function::Cas => {
-                let Some((expected, new)) = argument.into_two_values(builder) else {
-                    return Err("two values [expected new] for cas".into());
+                let values = argument.into_two_values(builder).filter(|_| !self.has_misplaced_key);
+                let Some((expected, new)) = values else {
+                    return Err(EXPECTED_CAS.into());
                 };
                 Call::Cas { expected, new }
             }
@@ -276,26 +292,33 @@ impl Interpretation {
         Ok(Box::new([Access { key, kind }]))
     }
 
-    /// Converts the successful completion of `call` to a reply. If the completion has a value that
-    /// the invocation lacked, a corrected call is returned as well.
-    pub(super) fn reply(
+    /// Converts the value of a successful completion, without its key, to the outcome of a call. If
+    /// the completion has a value that the invocation lacked, a corrected call is returned as well.
+    pub(super) fn outcome(
         &mut self,
         builder: &mut Builder,
-        function: Function,
-        call: &Call,
-        raw: RawValue,
-    ) -> Result<(Option<Call>, Reply), Expected> {
-        match &mut self.workload {
-            Workload::Log(log) => return logs::reply(builder, log, raw),
-            Workload::Echo => return Ok((None, replies::to_echo(builder, raw))),
-            _ => {}
-        }
-        let returned = self.strip_key(builder, raw)?;
-        if let Call::Txn(called) = call {
-            let accesses = self.completed_accesses(builder, function, called, returned)?;
-            return Ok((None, Reply::Txn(accesses)));
-        }
-        replies::to_single_key_call(builder, self.model, function, call, returned)
+        answered: Answered<'_>,
+        returned: RawValue,
+    ) -> Result<(Option<Call>, Outcome), Expected> {
+        let (corrected_call, reply) = match (&mut self.workload, answered.call) {
+            (Workload::Log(log), _) => logs::reply(builder, log, returned)?,
+            (Workload::Echo, _) => (None, replies::to_echo(builder, returned)),
+            (_, Call::Txn(called)) => {
+                let function = answered.function;
+                (None, Reply::Txn(self.completed_accesses(builder, function, called, returned)?))
+            }
+            _ => return replies::to_single_key_call(builder, self.model, answered, returned),
+        };
+        Ok((corrected_call, Outcome::Ok(reply)))
+    }
+
+    /// Whether a completion that repeats the argument of this call is an *echo*, and has no result.
+    /// A read that returns its argument has read it, and a versioned register has a rule of its own.
+    pub(super) fn may_echo(&self, function: Function, call: &Call) -> bool {
+        !function.is_read()
+            && !matches!(call, Call::Txn(_))
+            && !matches!(self.workload, Workload::Echo)
+            && self.model != ModelKind::Versioned
     }
 
     /// The accesses of a completed transaction, with the results of its reads.
@@ -333,38 +356,30 @@ impl Interpretation {
     ) -> Option<Value> {
         let (Call::Write(called) | Call::Cas { new: called, .. }) = *call else { return None };
         // A versioned register needs no stamps, because its model checks the versions itself. If
-        // the call has nil, the completion supplies the written value, and `reply` handles that.
-        if self.model != ModelKind::Register || called == Value::NIL {
+        // the call has nil, the completion supplies the written value, and `outcome` handles that.
+        let is_late = *call == Call::Write(Value::NIL);
+        if self.model != ModelKind::Register || matches!(self.workload, Workload::Echo) || is_late {
             return None;
         }
-        let mut raw = raw.clone();
-        if self.is_keyed {
-            // A value that is no pair is nil, which is no stamp, or malformed, which `reply`
-            // reports.
-            (_, raw) = raw.split_pair().ok()?;
-        }
-        let returned = match (call, &raw) {
+        let returned = match (call, raw) {
             // A compare-and-set completes with `[expected new]`, or with the new value alone.
             (Call::Cas { .. }, RawValue::Pair(..) | RawValue::List(_)) => {
-                let (_expected, new) = raw.into_two_values(builder)?;
+                let (_expected, new) = raw.clone().into_two_values(builder)?;
                 new
             }
-            _ => raw.into_value(builder),
+            _ => raw.clone().into_value(builder),
         };
-        // The completion merely repeats the value of the call, or leaves it out.
-        if returned == called || returned == Value::NIL {
-            return None;
-        }
-        Some(returned)
+        let datum = builder.history_mut().value(returned);
+        let is_flag = matches!(datum, Datum::Bool(_)) || replies::is_acknowledgement(datum);
+        (returned != called && returned != Value::NIL && !is_flag).then_some(returned)
     }
 
     /// The elements that a completed drain took from its queue.
     pub(super) fn drained_elements(
-        &mut self,
+        &self,
         builder: &mut Builder,
-        raw: RawValue,
+        elements: RawValue,
     ) -> Result<Box<[Value]>, Expected> {
-        let elements = self.strip_key(builder, raw)?;
         let has_no_order = matches!(&elements, RawValue::Set(members) if members.len() > 1);
         if has_no_order && self.model == ModelKind::Queue {
             let message = format!(

@@ -19,8 +19,8 @@ use std::io::{BufRead, Read};
 use std::ops::Range;
 
 use super::encoding::NOT_UTF8;
-use super::error::{ImportError, Place};
-use super::form::{Malformed, Notation, parse_first};
+use super::error::{ImportError, Place, quoted};
+use super::form::{Malformed, Notation, datum, parse, parse_first};
 use super::function::{Function, Mapping};
 use super::options::{Format, ReadPlan};
 use super::raw::RawValue;
@@ -71,7 +71,10 @@ pub(super) fn read(
         let text = match std::str::from_utf8(&bytes) {
             Ok(text) => text,
             // What a program printed between the events may be in any encoding.
-            Err(_) if !is_event(&String::from_utf8_lossy(&bytes)) => continue,
+            Err(_) if !is_client_event(&String::from_utf8_lossy(&bytes)) => {
+                script.builder.history_mut().skipped.notes += 1;
+                continue;
+            }
             Err(error) => return Err(error_at(line, error.valid_up_to(), NOT_UTF8)),
         };
         match Cells::find(text) {
@@ -79,7 +82,10 @@ pub(super) fn read(
                 add_event(&mut script, plan.mapping, text, &cells, line)?;
                 warn_of_cut_result(&mut script.builder, plan.mapping, text, &cells, line);
             }
-            None => refuse_damaged_event(text, line)?,
+            None => {
+                refuse_damaged_event(text, line)?;
+                script.builder.history_mut().skipped.notes += u64::from(!text.trim().is_empty());
+            }
         }
         if script.is_too_long() {
             return Err(ImportError::too_many_operations(NAME, Place::start_of(line)));
@@ -98,6 +104,10 @@ fn error_at(line: u32, offset: usize, expected: &str) -> ImportError {
 
 pub(super) fn is_event(line: &str) -> bool {
     Cells::find(line).is_some()
+}
+
+fn is_client_event(line: &str) -> bool {
+    Cells::find(line).is_some_and(|cells| line[cells.process] != *NEMESIS)
 }
 
 /// The cells of an event, with their byte offsets in its line.
@@ -185,12 +195,15 @@ fn end_of_cell(line: &[u8], start: usize) -> usize {
 fn process_before(line: &str, type_start: usize) -> Option<Range<usize>> {
     let bytes = &line.as_bytes()[..type_start];
     let end = bytes.iter().rposition(|byte| !is_separator(*byte)).map_or(0, |last| last + 1);
+    if let Some(start) = start_of_named_process(&line[..end]) {
+        return Some(start..end);
+    }
     let start =
         bytes[..end].iter().rposition(|byte| is_separator(*byte)).map_or(0, |last| last + 1);
     let process = &line[start..end];
-    // The first digit is enough. `add_event` refuses a damaged number such as `3x`, whose event
-    // would otherwise be lost as a log message.
-    if process.starts_with(|first: char| first.is_ascii_digit()) || process == NEMESIS {
+    // After any other prefix, only a number or the nemesis tells an event from a message.
+    let digits = process.strip_prefix('-').unwrap_or(process);
+    if digits.starts_with(|first: char| first.is_ascii_digit()) || process == NEMESIS {
         return Some(start..end);
     }
     // In a table, a damaged process may be empty or any text, as in `n/a,:ok,:read,nil`. It is
@@ -202,6 +215,27 @@ fn process_before(line: &str, type_start: usize) -> Option<Range<usize>> {
     // `#` is not listed, because a spreadsheet writes errors such as `#REF!` into damaged cells.
     let is_edn = process.starts_with([':', '{', '[', '(']);
     if is_first_cell && is_in_table && !is_edn { Some(start..end) } else { None }
+}
+
+/// Where the process begins in the text before an event's type, if that process is a name or a
+/// collection. It must be all that stands in the line, or all after the name of the logger.
+fn start_of_named_process(before: &str) -> Option<usize> {
+    let after_logger = before.rsplit_once(EVENT_LOGGER).map_or(before, |(_, rest)| rest);
+    let process = after_logger.trim_start_matches([' ', '\t', ':', '"']);
+    let process = process.strip_prefix("- ").unwrap_or(process).trim_start();
+    let start = before.len() - process.len();
+    // A keyword keeps its colon.
+    let start = start - usize::from(before[..start].ends_with(':'));
+    process_name(&before[start..]).map(|_| start)
+}
+
+/// The client that a cell names: a number, a name or a collection. `None` for a damaged cell.
+fn process_name(cell: &str) -> Option<Datum> {
+    let is_word = |letter: char| letter.is_alphanumeric() || "-+_.:@".contains(letter);
+    if cell.is_empty() || !(cell.starts_with(['[', '{']) || cell.chars().all(is_word)) {
+        return None;
+    }
+    Some(datum(&parse(cell, Notation::Edn).ok()?))
 }
 
 /// The content of a spreadsheet's cell, given the text after its opening quote. A quote inside the
@@ -220,19 +254,22 @@ fn add_event(
     line: u32,
 ) -> Result<(), ImportError> {
     let process = &text[cells.process.clone()];
-    if process == NEMESIS {
+    if process == NEMESIS || process == "nemesis" {
+        script.builder.history_mut().skipped.nemesis += 1;
         return Ok(());
     }
-    let Some(number) = process_number(process) else {
-        return Err(error_at(line, cells.process.start, "a process number"));
+    let Some(name) = process_name(process) else {
+        let expected = format!("a process number or name instead of {}", quoted(process));
+        return Err(error_at(line, cells.process.start, &expected));
     };
-    let process = script.builder.process(Datum::Int(number));
+    let process = script.builder.process(name);
     let name = &text[cells.function.start + 1..cells.function.end];
     let function = mapping
         .function(name)
         .map_err(|expected| error_at(line, cells.function.start, &expected))?;
     // Some operations, such as the restart of a client, have no effect on the verdict.
     if function == Function::Ignore {
+        script.builder.history_mut().skipped.ignored += 1;
         return Ok(());
     }
     let value = match cells.event_type {
@@ -281,9 +318,7 @@ fn warn_of_cut_result(
         return;
     }
     let name = &text[cells.function.start + 1..cells.function.end];
-    let has_result = mapping.function(name).is_ok_and(|function| {
-        function.has_no_argument() && !matches!(function, Function::Acquire | Function::Release)
-    });
+    let has_result = mapping.function(name).is_ok_and(Function::is_read);
     // The parser notices a collection or a string without its end.
     let is_closed = text.trim_end().ends_with([']', '}', ')', '"']);
     if has_result && !is_closed {
@@ -304,21 +339,6 @@ fn parse_value(
     // Only the first form is the value. An error message or further cells may follow it.
     let form = parse_first(text, Notation::Edn)?;
     script.parse_value(mapping, function, &form, text)
-}
-
-/// Parses a process's number, also as a spreadsheet writes it: `3.0` or `3E+00`.
-fn process_number(cell: &str) -> Option<i64> {
-    if let Ok(number) = cell.parse() {
-        return Some(number);
-    }
-    // A float's parser would also accept `inf` and `NaN`.
-    if !cell.starts_with(|first: char| first.is_ascii_digit()) {
-        return None;
-    }
-    let number: f64 = cell.parse().ok()?;
-    // With more than 15 digits, a float could round two processes to one.
-    let is_exact_integer = number.fract() == 0.0 && number < 1e15;
-    if is_exact_integer { Some(number as i64) } else { None }
 }
 
 /// Refuses a line that looks like an event with a damaged process or type. After the prefix

@@ -26,9 +26,10 @@ use super::interpretation::{Interpretation, default_key};
 use super::options::{Format, Keys, OPERATIONS_MAX, ReadPlan};
 use super::pipeline::for_each_form;
 use super::raw::RawValue;
+use super::replies::Answered;
 use super::survey::{Stage, Survey};
 use super::times::{self, TimeScale};
-use super::{drains, etcd_lines, values};
+use super::{drains, etcd_lines, skipped, values};
 use crate::builder::Builder;
 use crate::history::*;
 use crate::recording::Recording;
@@ -43,11 +44,16 @@ pub(super) fn read(
     // The model is a placeholder until `finish` has chosen the real one.
     let mut buffer = LineBuffer::new(Builder::new(name, format, ModelKind::Register), plan.mapping);
     let mut count = 0usize;
+    let mut first_note = None;
     for_each_form(input, Notation::Json, format, |piece, form| {
         let locate = |malformed| piece.error(format, malformed);
         // Only the header has the field `synod`.
         if form.get("synod").is_some() {
             return buffer.apply_header(form).map_err(locate);
+        }
+        if form.get("watch").is_none() && buffer.skips(form) {
+            first_note.get_or_insert_with(|| skipped::field_names(form));
+            return Ok(());
         }
         // Watches count as operations here: they need memory too, and an input may have nothing
         // else.
@@ -61,7 +67,8 @@ pub(super) fn read(
         buffer.add_operation(form, piece.text, piece.place.line).map_err(locate)
     })?;
     if count == 0 {
-        return Err(ImportError::new(format, Place::START, "operations, but there are none"));
+        let expected = skipped::expected_operations(first_note.as_deref());
+        return Err(ImportError::new(format, Place::START, expected));
     }
     buffer.finish(plan)
 }
@@ -159,6 +166,24 @@ impl<'a> LineBuffer<'a> {
         }
     }
 
+    /// Whether a line is skipped, which is then counted. A client may be called `nemesis` here.
+    pub(super) fn skips(&mut self, object: &Form<'_>) -> bool {
+        let counts = &mut self.builder.history_mut().skipped;
+        let is_operation = object.map().is_none()
+            || skipped::has_known_function(object, self.mapping)
+            || object.get("request").is_some();
+        if is_operation {
+            false
+        } else if skipped::is_nemesis(object) {
+            counts.nemesis += 1;
+            true
+        } else {
+            let is_note = skipped::is_note(object, &fields::OPERATION, self.mapping);
+            counts.notes += u64::from(is_note);
+            is_note
+        }
+    }
+
     fn apply_header(&mut self, header: &Form<'_>) -> Result<(), Malformed> {
         fields::check(&mut self.builder, &fields::HEADER, header)?;
         // Another version may give the fields another meaning, so it is refused.
@@ -228,7 +253,7 @@ impl<'a> LineBuffer<'a> {
         object: &Form<'_>,
         line: u32,
     ) -> Result<CommonFields, Malformed> {
-        let Some(process) = object.get_some("process") else {
+        let Some(process) = object.get("process") else {
             return Err(object.expected("an operation with a \"process\""));
         };
         let process = self.builder.process(datum(process));
@@ -310,7 +335,12 @@ impl<'a> LineBuffer<'a> {
         let function = parse_function(object, self.mapping)?;
         // Some operations, such as the restart of a client, have no effect on the verdict.
         if function == Function::Ignore {
+            self.builder.history_mut().skipped.ignored += 1;
             return Ok(());
+        }
+        if common.status == Status::Ok {
+            let (builder, is_read) = (&mut self.builder, function.is_read());
+            fields::doubt_misplaced_result(builder, &fields::OPERATION, object, is_read, common.line);
         }
         // `get_some` would treat `null` as missing, but a write may store nil, and a read return
         // it.
@@ -434,6 +464,8 @@ fn convert(
         // The value has both: `[["w","x",1],["r","y",2]]` says what was asked and what was read.
         // Without success there are no results, and the last arm applies.
         Function::Txn | Function::Send if is_ok => (value.clone(), value),
+        // A release may name the token that it gives back, which is no result.
+        Function::Release => (value, RawValue::Nothing),
         // The value of a read or a dequeue, for example, is its result.
         _ if function.has_no_argument() => (RawValue::Nothing, value),
         // The value of a write, for example, is its argument.
@@ -459,10 +491,10 @@ fn convert(
             (Status::Ok, ResultField::Absent) => {
                 // The reply may correct the call. A `generate`, for example, learns its ID from the
                 // reply.
-                let (corrected_call, reply) =
-                    interpretation.reply(builder, function, &call, returned)?;
+                let answered = Answered { function, call: &call, line: common.line };
+                let (corrected_call, outcome) = interpretation.outcome(builder, answered, returned)?;
                 call = corrected_call.unwrap_or(call);
-                Outcome::Ok(reply)
+                outcome
             }
         };
     let operation = common.operation(builder, key, call, outcome);

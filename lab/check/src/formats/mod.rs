@@ -61,6 +61,7 @@ mod late;
 mod late_versions;
 mod lines;
 mod logs;
+mod numbers;
 mod options;
 mod pipeline;
 mod plume;
@@ -70,6 +71,7 @@ mod replies;
 mod robustness;
 mod script;
 mod sessions;
+mod skipped;
 pub mod split;
 mod stamp_field;
 mod stamped;
@@ -187,16 +189,16 @@ impl Reader {
             rest = Box::new(gzip::decompressed(Cursor::new(head).chain(rest)));
             head = read_head(&mut rest)?;
         }
-        rest = encoding::decoded(head, rest);
-        head = read_head(&mut rest)?;
-        self.read_text(head, rest, name, sink)
+        let mut text = encoding::decoded(Cursor::new(head).chain(rest));
+        head = read_head(&mut text)?;
+        self.read_text(head, text, name, sink)
     }
 
     /// Reads the histories of a text in UTF-8, whose beginning is `head`.
     fn read_text(
         &self,
         head: Vec<u8>,
-        rest: impl BufRead,
+        rest: impl Read,
         name: &str,
         sink: &mut dyn FnMut(Recording),
     ) -> Result<(), ImportError> {

@@ -16,6 +16,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use super::error::{ImportError, Place};
 use super::form::{Form, Notation, parse};
+use super::skipped;
 use super::split::{Piece, Splitter};
 
 /// A batch is full when its text is this long. Larger batches need fewer handovers between threads,
@@ -67,7 +68,10 @@ struct Syntax {
 
 impl Syntax {
     fn parse<'a>(self, piece: &Piece<'a>) -> Result<Form<'a>, ImportError> {
-        parse(piece.text, self.notation).map_err(|malformed| piece.error(self.format, malformed))
+        parse(piece.text, self.notation).or_else(|malformed| {
+            skipped::unreadable_nemesis(piece.text, self.notation)
+                .ok_or_else(|| piece.error(self.format, malformed))
+        })
     }
 }
 

@@ -94,7 +94,7 @@ impl RawValue {
         matches!(self, RawValue::Nothing | RawValue::One(Value::NIL))
     }
 
-    /// Splits a pair whose first member is a scalar, such as `[key value]`. Any other value is
+    /// Splits a pair whose first member is a scalar, such as `[version value]`. Any other value is
     /// returned unchanged as the error.
     pub(super) fn split_pair(self) -> Result<(Value, RawValue), RawValue> {
         match self {
@@ -106,6 +106,27 @@ impl RawValue {
                 _ => Err(RawValue::List(list)),
             },
             other => Err(other),
+        }
+    }
+
+    /// Splits `[key value]`, whose key may be a collection such as `[:users 1]`. Any other value is
+    /// returned unchanged as the error.
+    pub(super) fn split_key(self, builder: &mut Builder) -> Result<(Value, RawValue), RawValue> {
+        match self.split_pair() {
+            Err(RawValue::List(list)) => match <[RawValue; 2]>::try_from(list.into_vec()) {
+                Ok([key, value]) => Ok((key.into_value(builder), value)),
+                Err(list) => Err(RawValue::List(list.into())),
+            },
+            split => split,
+        }
+    }
+
+    /// Whether two values are equal, apart from the order in sets and maps.
+    pub(super) fn is_same(&self, other: &RawValue, history: &History) -> bool {
+        match (self, other) {
+            _ if self == other => true,
+            (RawValue::One(_) | RawValue::Transfer(_), _) | (_, RawValue::One(_)) => false,
+            _ => self.canonical_text(history) == other.canonical_text(history),
         }
     }
 

@@ -17,6 +17,7 @@ use super::function::Function;
 use super::interpretation::Interpretation;
 use super::options::ReadPlan;
 use super::raw::RawValue;
+use super::replies::{self, Answered};
 use super::stamped::{self, Stamps};
 use super::{drains, late};
 use crate::builder::{Builder, Invocation};
@@ -82,6 +83,11 @@ pub(super) struct Event {
 pub(super) struct Replay {
     builder: Builder,
     interpretation: Interpretation,
+    /// For each process, by its number, the function and the argument of its last call. The argument
+    /// is kept only if the completion may repeat it.
+    calls: Vec<(Function, RawValue)>,
+    /// The function and the line of the first completion with a stamped value.
+    first_stamp: Option<(Function, u32)>,
     /// Whether some invocation is known to lack its value.
     has_late_values: bool,
     /// The values in the completions of writes, where they differ from the values in the calls.
@@ -97,6 +103,8 @@ impl Replay {
         Replay {
             builder,
             interpretation,
+            calls: Vec::new(),
+            first_stamp: None,
             has_late_values: false,
             stamps: Stamps::new(),
             drains: Vec::new(),
@@ -127,7 +135,15 @@ impl Replay {
         self.has_late_values |= self.interpretation.model == ModelKind::Versioned
             && function == Function::Write
             && value.is_nil();
+        // The accesses of a transaction are compared with its reply later, and need no copy.
+        let argument = if function == Function::Txn { RawValue::Nothing } else { value.clone() };
         let (key, call) = self.interpretation.call(&mut self.builder, function, key, value)?;
+        let (_, argument) = self.interpretation.strip_key(&mut self.builder, argument);
+        let number = process.0 as usize;
+        if self.calls.len() <= number {
+            self.calls.resize(number + 1, (Function::Ignore, RawValue::Nothing));
+        }
+        self.calls[number] = (function, argument);
         self.builder.invoke(Invocation { process, key, call, time, id, line });
         // The builder may have corrected the time, to keep the events in their order.
         let time = self.builder.last_time();
@@ -141,30 +157,48 @@ impl Replay {
     }
 
     fn complete_ok(&mut self, process: Process, time: Time, event: Event) -> Result<(), Expected> {
-        let Event { function, value, line, .. } = event;
+        let Event { function, key, value, line, .. } = event;
         let builder = &mut self.builder;
-        let Some((_, call)) = builder.open_call(process) else {
+        let Some((called_key, call)) = builder.open_call(process) else {
             // The builder warns of a completion without an invocation, and leaves it out.
-            builder.complete(process, None, Outcome::Unknown, time, line);
+            builder.complete(process, None, Outcome::Ok(Reply::Done), time, line);
             return Ok(());
         };
+        // `call` borrows from the builder, which the conversions below change.
+        let call = call.clone();
+        let (called_function, argument) = &self.calls[process.0 as usize];
+        let (key_in_value, mut value) = self.interpretation.strip_key(builder, value);
+        // A transaction has its keys in its accesses. A late write may have chosen its key late.
+        let has_own_key = !matches!(call, Call::Txn(_)) && *argument != RawValue::Nothing;
+        let has_other_key = has_own_key && key.or(key_in_value).is_some_and(|key| key != called_key);
+        if function != *called_function || has_other_key {
+            let message = "a reply has another function or key than the call of its process";
+            builder.doubt(Withholds::AllVerdicts, line, message);
+            builder.complete(process, None, Outcome::Unknown, time, line);
+            return Ok(());
+        }
         if function == Function::Drain {
             // The models have no drain, so it becomes one dequeue for each element.
             let elements = self.interpretation.drained_elements(builder, value)?;
             builder.complete_each(process, &elements, time, line);
             return Ok(());
         }
-        // `call` borrows from the builder, which the conversions below change.
-        let call = call.clone();
+        let is_echo = self.interpretation.may_echo(function, &call)
+            && value.is_same(argument, builder.history_mut());
         let stamped_value = self.interpretation.stamped_value(builder, &call, &value);
-        let (corrected_call, reply) = self.interpretation.reply(builder, function, &call, value)?;
+        if is_echo || stamped_value.is_some() {
+            value = RawValue::Nothing;
+        }
+        let answered = Answered { function, call: &call, line };
+        let (corrected_call, outcome) = self.interpretation.outcome(builder, answered, value)?;
         // The corrected call replaces that of the invocation.
         self.has_late_values |= corrected_call.is_some();
-        builder.complete(process, corrected_call, Outcome::Ok(reply), time, line);
+        builder.complete(process, corrected_call, outcome, time, line);
         if let Some(stamped_value) = stamped_value {
             // `stamped` finds the write by its completion time, which is unique: the builder gives
             // each event a later time than the one before, and so may have changed `time`.
             self.stamps.insert(builder.last_time(), stamped_value);
+            self.first_stamp.get_or_insert((function, line));
         }
         Ok(())
     }
@@ -200,6 +234,12 @@ impl Replay {
         let Event { process, event_type, function, key, value, id, line, .. } = event;
         let builder = &mut self.builder;
         let (key, call) = self.interpretation.call(builder, function, key, value.clone())?;
+        // The only value of an update is its argument. That of an acquisition is its token.
+        let is_argument = self.interpretation.may_echo(function, &call) && call != Call::Acquire;
+        let (_, value) = match is_argument {
+            true => (None, RawValue::Nothing),
+            false => self.interpretation.strip_key(builder, value),
+        };
         let mut operation = Operation {
             // As in `add_event`, the fallback is never used.
             process: process.unwrap_or(Process(0)),
@@ -218,10 +258,11 @@ impl Replay {
                 return Ok(());
             }
             EventType::Ok => {
-                let (corrected_call, reply) =
-                    self.interpretation.reply(builder, function, &operation.call, value)?;
+                let answered = Answered { function, call: &operation.call, line };
+                let (corrected_call, outcome) =
+                    self.interpretation.outcome(builder, answered, value)?;
                 operation.call = corrected_call.unwrap_or(operation.call);
-                operation.outcome = Outcome::Ok(reply);
+                operation.outcome = outcome;
             }
             EventType::Fail => operation.outcome = Outcome::Failed,
             EventType::Info if function == Function::Drain => {
@@ -237,11 +278,13 @@ impl Replay {
 
     /// Builds the history, after the last event.
     pub(super) fn finish(mut self, plan: &ReadPlan<'_>) -> Recording {
-        if !self.stamps.is_empty() {
+        if let Some((function, line)) = self.first_stamp {
             // A write that never completed may be the source of a stamped value that was read. The
             // history has such a write only once its call is closed, with an unknown outcome.
             self.builder.close_open_calls();
-            stamped::reconcile(&mut self.builder, &self.stamps);
+            if !stamped::reconcile(&mut self.builder, &self.stamps) {
+                replies::doubt_result(&mut self.builder, function, line);
+            }
         }
         // `None`: events cannot declare an initial value.
         let mut recording = self.interpretation.finish(self.builder, plan, None);

@@ -6,6 +6,10 @@
 //! `Reply::Done` says only that the call succeeded, so a read with that reply agrees with every
 //! state. `Reply::Flag` says whether the call had an effect.
 //!
+//! The completion of an update usually repeats the argument of its call. The caller has removed
+//! such an *echo*, so any value that is left is a *result*. The model compares it, or else all
+//! verdicts are unknown.
+//!
 //! Some clients record a write's value only in its completion. The functions here then also return
 //! a *corrected call*, which has that value and replaces the call of the invocation.
 
@@ -15,25 +19,29 @@ use super::raw::{RawValue, key_name};
 use crate::builder::Builder;
 use crate::history::*;
 
-/// The corrected call, if there is one, and the reply, in a model without transactions.
+/// A call that has succeeded, with the line of its completion.
+#[derive(Clone, Copy)]
+pub(super) struct Answered<'a> {
+    pub(super) function: Function,
+    pub(super) call: &'a Call,
+    pub(super) line: u32,
+}
+
+/// The corrected call, if there is one, and the outcome, in a model without transactions.
 pub(super) fn to_single_key_call(
     builder: &mut Builder,
     model: ModelKind,
-    function: Function,
-    call: &Call,
+    answered: Answered<'_>,
     returned: RawValue,
-) -> Result<(Option<Call>, Reply), Expected> {
-    if model == ModelKind::Versioned {
-        return Ok(to_versioned_call(builder, call, returned));
-    }
+) -> Result<(Option<Call>, Outcome), Expected> {
     let has_value = !returned.is_nil();
-    Ok(match call {
+    let (corrected_call, reply) = match answered.call {
+        _ if model == ModelKind::Versioned => to_versioned_call(builder, answered, returned),
         Call::Read => (None, to_read(builder, model, returned)?),
         Call::Dequeue => (None, Reply::Value(returned.into_value(builder))),
-        Call::Acquire => (None, to_acquire(builder, &returned)),
         // `generate` issues an ID that must be unique. It is stored as adding the ID to a set, with
         // the reply that the element was new. A duplicate ID then violates the model of a set.
-        Call::Add(_) if function == Function::Generate => {
+        Call::Add(_) if answered.function == Function::Generate => {
             (Some(Call::Add(returned.into_value(builder))), Reply::Flag(true))
         }
         // In these three arms the invocation had no value, and the completion supplies it.
@@ -46,19 +54,59 @@ pub(super) fn to_single_key_call(
         Call::Enqueue(Value::NIL) if has_value => {
             (Some(Call::Enqueue(returned.into_value(builder))), Reply::Done)
         }
-        // Any other completion only confirms its call, and its value is ignored, because it usually
-        // repeats the argument. `:ok :add 5` on a counter, for example, means that 5 was added, and
-        // not that the count is now 5.
+        _ if has_value => return Ok((None, to_update(builder, answered, returned))),
         _ => (None, Reply::Done),
+    };
+    Ok((corrected_call, Outcome::Ok(reply)))
+}
+
+/// The outcome of an update whose completion has a result.
+fn to_update(builder: &mut Builder, answered: Answered<'_>, result: RawValue) -> Outcome {
+    let result = result.into_value(builder);
+    let history = builder.history_mut();
+    Outcome::Ok(match (answered.call, history.value(result)) {
+        // The count after the increment, or a fencing token: a number that grows with each grant.
+        (Call::Increment(_) | Call::Acquire, Datum::Int(number)) => Reply::Number(*number),
+        // The new value alone.
+        (Call::Cas { new, .. }, datum) if *new == result && !matches!(datum, Datum::Bool(_)) => {
+            Reply::Done
+        }
+        (Call::Cas { .. } | Call::Acquire | Call::Add(_) | Call::Remove(_), Datum::Bool(flag)) => {
+            Reply::Flag(*flag)
+        }
+        // A full queue or an empty account. The models have no such limits to compare.
+        (Call::Enqueue(_) | Call::Transfer(_), Datum::Bool(false)) => return Outcome::Failed,
+        (_, datum) if is_acknowledgement(datum) => Reply::Done,
+        _ => {
+            doubt_result(builder, answered.function, answered.line);
+            Reply::Done
+        }
     })
+}
+
+/// Whether a result says only that its call succeeded, as Redis's `"OK"` does.
+pub(super) fn is_acknowledgement(result: &Datum) -> bool {
+    const WORDS: [&str; 4] = ["ok", "ack", "done", "success"];
+    match result {
+        Datum::Text(text) => WORDS.iter().any(|word| text.eq_ignore_ascii_case(word)),
+        other => *other == Datum::Bool(true),
+    }
+}
+
+/// Withholds all verdicts. The result may be wrong, or may mean that the call had no effect.
+pub(super) fn doubt_result(builder: &mut Builder, function: Function, line: u32) {
+    let message =
+        format!("the reply to {} has a result that the model cannot compare", function.name());
+    builder.doubt(Withholds::AllVerdicts, line, &message);
 }
 
 /// The reply of a register that counts its writes, and returns `[version value]`.
 fn to_versioned_call(
     builder: &mut Builder,
-    call: &Call,
+    answered: Answered<'_>,
     returned: RawValue,
 ) -> (Option<Call>, Reply) {
+    let call = answered.call;
     let (mut version, value) = returned.split_version();
     let version_number = match builder.history_mut().value(version) {
         Datum::Int(number) => Some(*number),
@@ -73,6 +121,19 @@ fn to_versioned_call(
             version = builder.value(Datum::Int(0));
         }
         return (None, Reply::Values(Box::new([version, value])));
+    }
+    let is_echo = match *call {
+        _ if value.is_nil() => true,
+        Call::Write(Value::NIL) | Call::Delete => true,
+        Call::Write(written) => value.clone().into_value(builder) == written,
+        Call::Cas { expected, new } => match value {
+            RawValue::One(alone) => alone == new,
+            _ => value.clone().into_two_values(builder) == Some((expected, new)),
+        },
+        _ => false,
+    };
+    if !is_echo {
+        doubt_result(builder, answered.function, answered.line);
     }
     // As for a plain register, the completion may supply the value that the invocation lacked.
     let corrected_call = match call {
@@ -158,17 +219,6 @@ fn numbered_accounts(
         accounts.push((RawValue::One(account), RawValue::One(balance)));
     }
     Ok(accounts)
-}
-
-/// A lock may return a fencing token, which is a number that grows with each grant, or whether it
-/// was granted. Any other value means success.
-fn to_acquire(builder: &mut Builder, returned: &RawValue) -> Reply {
-    let RawValue::One(value) = returned else { return Reply::Done };
-    match builder.history_mut().value(*value) {
-        Datum::Int(token) => Reply::Number(*token),
-        Datum::Bool(is_granted) => Reply::Flag(*is_granted),
-        _ => Reply::Done,
-    }
 }
 
 /// The payload that an echo service returned. Maelstrom records the whole message body, with the

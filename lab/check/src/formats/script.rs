@@ -104,8 +104,11 @@ impl Script {
     /// Adds the next event. The error says what was expected instead.
     pub(super) fn push(&mut self, mut event: Event) -> Result<(), &'static str> {
         self.has_invocations |= event.event_type == EventType::Invoke;
-        if event.process.is_none() {
-            event.process = Some(self.anonymous_process(event.event_type)?);
+        // Several clients may share the process nil, so its calls must not overlap either.
+        let history = self.builder.history_mut();
+        if event.process.is_none_or(|process| *history.process(process) == Datum::Nil) {
+            let anonymous = self.anonymous_process(event.event_type, event.process)?;
+            event.process = Some(anonymous);
         }
         self.survey.has_key_field |= event.key.is_some();
         self.survey_event(&event);
@@ -145,8 +148,8 @@ impl Script {
         }
     }
 
-    /// Chooses a process for an event that names none.
-    fn anonymous_process(&mut self, event_type: EventType) -> Result<Process, &'static str> {
+    /// Chooses a process for an event that names none. `nil` is its process if that is nil.
+    fn anonymous_process(&mut self, event_type: EventType, nil: Option<Process>) -> Result<Process, &'static str> {
         let is_invocation = event_type == EventType::Invoke;
         // With two open calls, nothing would show which of them a completion belongs to.
         if is_invocation && self.has_open_anonymous_call {
@@ -156,8 +159,13 @@ impl Script {
         // With invocations, the calls never overlap, so all can belong to process 0. Completions
         // alone do not show who made them. In one process they would get an order that the input
         // does not claim, so each gets a process of its own.
-        let number = if self.has_invocations { 0 } else { self.event_count as i64 };
-        Ok(self.builder.process(Datum::Int(number)))
+        let name = match (self.has_invocations, nil) {
+            (true, Some(_)) => Datum::Nil,
+            (true, None) => Datum::Int(0),
+            (false, Some(_)) => Datum::text(format!("nil {}", self.event_count)),
+            (false, None) => Datum::Int(self.event_count as i64),
+        };
+        Ok(self.builder.process(name))
     }
 
     /// Builds the history.
@@ -216,6 +224,8 @@ impl Script {
         copy.keys = original.keys.clone();
         copy.values = original.values.clone();
         copy.processes = original.processes.clone();
+        copy.skipped = original.skipped;
+        copy.doubts = original.doubts.clone();
         let events = self.events.clone();
         let survey = self.survey.clone();
         Script { builder, events, survey, writers_of_nil: BTreeSet::new(), ..*self }

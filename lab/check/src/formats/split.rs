@@ -9,7 +9,7 @@
 use std::io::BufRead;
 
 use super::encoding::NOT_UTF8;
-use super::error::{ImportError, Place};
+use super::error::{ImportError, Place, quoted};
 use super::form::{Malformed, Notation};
 
 /// Bytes of one top-level JSON or EDN value. Without a limit, one missing bracket would load the
@@ -46,7 +46,14 @@ impl Piece<'_> {
         // An offset lies inside the piece or at its end. The `min` only guards against a panic.
         let offset = self.text.len().min(malformed.at as usize);
         let place = self.place.after(&self.text.as_bytes()[..offset]);
-        ImportError::new(format, place, malformed.expected)
+        let mut expected = malformed.expected.into_owned();
+        // A message that says "instead of" has named the form already.
+        if let Some(rest) = self.text.get(offset..).filter(|rest| !rest.is_empty())
+            && !expected.contains("instead of")
+        {
+            expected += &format!("; found {}", quoted(rest));
+        }
+        ImportError::new(format, place, expected)
     }
 }
 
@@ -71,10 +78,8 @@ impl<R: BufRead> Splitter<R> {
             match byte {
                 // A comma is space in EDN, and separates the members of an enclosing array in JSON.
                 b' ' | b'\t' | b'\r' | b'\n' | b'\x0c' | b',' => self.consume(byte),
-                // Only one byte is peeked at a time, so the next two arms skip each byte of their
-                // character by itself. A byte-order mark belongs only at the start of the input.
-                0xef | 0xbb | 0xbf if !self.has_started => self.consume(byte),
-                // Editors and web pages put a no-break space for a space.
+                // Editors and web pages put a no-break space for a space. Only one byte is peeked
+                // at a time, so each of its two bytes is skipped by itself.
                 0xc2 | 0xa0 => self.consume(byte),
                 // A semicolon starts a comment in EDN.
                 b';' if is_edn => self.skip_line()?,

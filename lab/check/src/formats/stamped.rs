@@ -36,14 +36,18 @@ type PlainValues = BTreeMap<(Key, Value), Value>;
 /// The value that an operation has seen in its register, if any.
 type Seen = fn(&Operation) -> Option<Value>;
 
-/// Makes writes and reads agree on their values, if the reads return stamped values.
-pub(super) fn reconcile(builder: &mut Builder, stamps: &Stamps) {
+/// Makes writes and reads agree on their values, if the reads return stamped values. Returns `false`
+/// if the stamps are no values of the register, but results such as the value that a write replaced.
+pub(super) fn reconcile(builder: &mut Builder, stamps: &Stamps) -> bool {
     let history = builder.history_mut();
     // Orphans are given to the writes in the order of their invocation.
     history.operations.sort_by_key(|operation| operation.invoked);
     let plain_values = plain_values_of_completed_writes(history, stamps);
     match plain_values_by_field(builder, stamps, &plain_values) {
-        Some(orphans) => reconcile_by_field(builder.history_mut(), stamps, plain_values, &orphans),
+        Some(orphans) => {
+            reconcile_by_field(builder.history_mut(), stamps, plain_values, &orphans);
+            true
+        }
         None => reconcile_by_text(builder.history_mut(), stamps, plain_values),
     }
 }
@@ -75,16 +79,20 @@ fn reconcile_by_field(
 }
 
 /// Comparing texts is only a guess, so it is not extended to the values that are merely expected.
-fn reconcile_by_text(history: &mut History, stamps: &Stamps, mut plain_values: PlainValues) {
+fn reconcile_by_text(history: &mut History, stamps: &Stamps, mut plain_values: PlainValues) -> bool {
     let unexplained = unexplained_values(history, Operation::value_read);
+    let contain_their_values = plain_values.iter().all(|(&(_, stamp), &plain)| {
+        is_collection(history, stamp)
+            && history.value(stamp).to_string().contains(&history.value(plain).to_string())
+    });
     let mut orphans = unexplained.clone();
     orphans.retain(|read| !plain_values.contains_key(read));
     let sources = match_by_text(history, &orphans, &mut plain_values);
-    // An `:ok` may also carry something that is never stored, such as `"OK"`. Taking that for the
+    // An `:ok` may also carry something that is never stored, such as a count. Taking that for the
     // written value would turn every correct read into a violation. So nothing changes unless some
     // read has returned a stamped value.
     if !unexplained.iter().any(|read| plain_values.contains_key(read)) {
-        return;
+        return contain_their_values;
     }
     if has_cas(history) {
         remove_stamps(history, &plain_values);
@@ -92,6 +100,7 @@ fn reconcile_by_text(history: &mut History, stamps: &Stamps, mut plain_values: P
         stamp_writes(history, stamps, &sources);
         infer_missing_values(history);
     }
+    true
 }
 
 /// A stamped value with fields is a map or a list, which the history holds as its text.

@@ -56,6 +56,21 @@ impl<'a> View<'a> {
         }
     }
 
+    /// The members of `[key value]`. A key may be a collection, but a list of two accesses is no
+    /// such pair.
+    fn split_key(self, history: &History) -> Option<(View<'a>, View<'a>)> {
+        match self {
+            _ if let Some((key, value)) = self.split_pair() => Some((View::Scalar(key), value)),
+            View::Raw(RawValue::List(list))
+                if let [key, value] = &list[..]
+                    && !self.is_accesses(history) =>
+            {
+                Some((View::Raw(key), View::Raw(value)))
+            }
+            _ => None,
+        }
+    }
+
     fn value_type(self, history: &History) -> ValueType {
         match self {
             View::Scalar(value) | View::Raw(&RawValue::One(value)) => match history.value(value) {
@@ -99,7 +114,7 @@ fn is_access(history: &History, raw: &RawValue) -> bool {
         // Three scalars are stored as `Values`. An access whose value is nested, such as
         // `[:r x [1 2]]`, is stored as a `List`.
         RawValue::Values(parts) if let [function, _, _] = &parts[..] => function,
-        RawValue::List(parts) if let [RawValue::One(f), RawValue::One(_), _] = &parts[..] => f,
+        RawValue::List(parts) if let [RawValue::One(f), _, _] = &parts[..] => f,
         _ => return false,
     };
     let Datum::Text(name) = history.value(*function) else { return false };
@@ -212,6 +227,10 @@ pub(super) struct Survey {
     has_mixed_pair: bool,
     /// Some pair has members of the same type, as in `[7 1]`.
     has_uniform_pair: bool,
+    /// Some pair has a collection as its first member, as in `[[:users 1] 5]`.
+    has_composite_key: bool,
+    /// Some compare-and-set has three members: `[key expected new]`.
+    pub(super) has_flat_cas: bool,
     /// Operations have a field for the key, so it is not in their values.
     pub(super) has_key_field: bool,
     /// Some transaction appends to a list.
@@ -243,7 +262,8 @@ impl Survey {
         self.note_function(function);
         self.has_keyed_read |= stage == Stage::Invocation
             && function == Function::Read
-            && matches!(raw, RawValue::Pair(key, Value::NIL) if *key != Value::NIL);
+            && (View::Raw(raw).split_key(history))
+                .is_some_and(|(key, value)| !key.is_nil() && value.is_nil());
         // Transactions, transfers and operations on a log name their keys inside their values, and
         // an echo has no key. None of their values is `[key value]`.
         let is_never_keyed = self.has_log_operations
@@ -280,27 +300,32 @@ impl Survey {
         function: Function,
         pair: View<'_>,
     ) {
-        let (key, value) = match pair.split_pair() {
+        let (key, value) = match pair.split_key(history) {
             // Nil names no object. `[nil 5]` is how a versioned register is invoked.
-            Some((key, value)) if key != Value::NIL => (key, value),
+            Some((key, value)) if !key.is_nil() => (key, value),
             // A completion need not repeat the key of its invocation.
             _ if stage == Stage::Completion && pair.is_nil() => return,
+            None if stage == Stage::Completion => {
+                return self.keyed_values.note(history, stage, function, pair);
+            }
             _ => {
                 self.rules_out_keys = true;
                 return;
             }
         };
-        // A keyed compare-and-set is `[key [expected new]]`. A flat pair is `[expected new]`.
+        // A keyed compare-and-set is called with `[key [expected new]]`. A flat pair is
+        // `[expected new]`, or in a completion `[key result]`.
         let is_nested = matches!(value, View::Raw(RawValue::Pair(..) | RawValue::List(_)));
-        if function == Function::Cas && !is_nested {
+        if function == Function::Cas && !is_nested && stage != Stage::Completion {
             self.rules_out_keys = true;
             return;
         }
         self.has_pairs = true;
+        self.has_composite_key |= matches!(key, View::Raw(_));
         self.has_pair_without_argument |= stage == Stage::Invocation && function.has_no_argument();
         // The types are evidence for the guess in `keys`. The nil of `[7 nil]` is only a missing
         // value, and must not make a history of numbers look mixed.
-        if value.value_type(history) == View::Scalar(key).value_type(history) {
+        if value.value_type(history) == key.value_type(history) {
             self.has_uniform_pair = true;
         } else if !value.is_nil() {
             self.has_mixed_pair = true;
@@ -327,9 +352,14 @@ impl Survey {
         // A read has no argument, so a pair in its invocation must contain its key. The second rule
         // is a guess: members that always differ in their type, as in `[:x 1]`, are more likely a
         // key and a value than two halves of a value.
-        let members_always_differ = self.has_mixed_pair && !self.has_uniform_pair;
-        if self.has_pair_without_argument || members_always_differ {
+        let members_always_differ =
+            self.has_mixed_pair && !self.has_uniform_pair && !self.has_composite_key;
+        if self.has_pair_without_argument || self.has_flat_cas || members_always_differ {
             return Some(Keys::Each);
+        }
+        // Without a keyed read, `[[1 2] [3 4]]` is a compare-and-set of two lists.
+        if self.has_composite_key && self.has(Function::Cas) {
+            return Some(Keys::One);
         }
         None
     }

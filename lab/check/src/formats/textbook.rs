@@ -92,7 +92,7 @@ pub(super) fn is_json(head: &[u8]) -> bool {
 /// The bytes as text whose lines end with a line feed. Bytes that are not UTF-8 become the
 /// replacement character, so that `read` can report them with their line.
 fn text_of(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).replace("\r\n", "\n").replace('\r', "\n")
+    String::from_utf8_lossy(bytes).replace("\r\n", "\n")
 }
 
 /// A cursor for each line, except for comments, code fences and drawings of the time axis. `plain`

@@ -13,6 +13,9 @@ use super::{accesses, logs};
 use crate::builder::Builder;
 use crate::history::{Transfer, Value};
 
+pub(super) const EXPECTED_CAS: &str =
+    "two values [expected new] for cas, or [key [expected new]] if all values have a key";
+
 /// Parses the value of an operation. `text` is the text that `value` was parsed from, which alone
 /// tells an EDN set from a list. `mapping` has the user's own names for functions.
 pub(super) fn parse(
@@ -43,11 +46,24 @@ pub(super) fn parse(
             let accesses = accesses::from_form(builder, survey, mapping, value, text)?;
             Ok(RawValue::Accesses(accesses))
         }
+        // A completion may have a scalar, such as `true`, as its result.
+        Function::Transfer if matches!(value.kind, Kind::Bool(_)) => {
+            Ok(RawValue::from_form(builder, value, text))
+        }
         Function::Transfer => Ok(RawValue::Transfer(Box::new(transfer(builder, value)?))),
+        // `[key expected new]` gets the usual form of a keyed compare-and-set.
+        Function::Cas if let Some([key, expected, new]) = value.seq() => {
+            survey.has_flat_cas = true;
+            let mut intern = |form| RawValue::from_form(builder, form, text);
+            let (key, expected, new) = (intern(key), intern(expected), intern(new));
+            let pair = RawValue::Pair(expected.into_value(builder), new.into_value(builder));
+            Ok(RawValue::List(Box::new([key, pair])))
+        }
         // Whether a compare-and-set is `[expected new]` or `[key [expected new]]` is not yet known.
-        // Both have two members, so any other value can be refused now, with its column.
-        Function::Cas if value.seq().is_none_or(|members| members.len() != 2) => {
-            Err(value.expected("two values [expected new] for cas"))
+        // Both have two members, so another list can be refused now, with its column. A scalar may
+        // be the result in a completion.
+        Function::Cas if value.seq().is_some_and(|members| members.len() != 2) => {
+            Err(value.expected(EXPECTED_CAS))
         }
         _ => Ok(RawValue::from_form(builder, value, text)),
     }

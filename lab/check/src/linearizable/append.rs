@@ -254,8 +254,8 @@ impl<'a> Grouping<'a> {
         // The append took effect after the writes of the earlier occurrences, so not before any of
         // them was invoked. A writer that is not known yet sets no bound, but may in a later round.
         let earlier_writers = earlier.iter().filter_map(|occurrence| occurrence.writer);
-        let invocations = earlier_writers.map(|writer| operations[writer as usize].invoked);
-        let not_before = invocations.max().unwrap_or(Time::MIN);
+        let last_called = earlier_writers.max_by_key(|&writer| operations[writer as usize].invoked);
+        let not_before = last_called.map_or(Time::MIN, |writer| operations[writer as usize].invoked);
         // The append also took effect before each get that shows it, so not after any of those gets
         // completed.
         let not_after = block.occurrences[id.index as usize].seen;
@@ -268,7 +268,16 @@ impl<'a> Grouping<'a> {
         let Some(first) = possible.next() else {
             // Two of the appends are enough as examples.
             let mut cited: Vec<u32> = appends.iter().copied().take(2).collect();
-            cited.push(block.longest.operation);
+            // The write that the text shows before this one is needed if it was called too late.
+            let is_too_early = |&append: &u32| operations[append as usize].completed < not_before;
+            if appends.iter().any(is_too_early) {
+                cited.extend(last_called);
+            }
+            // So is the get that showed the text first.
+            let shown_position = 2 * (id.index + 1);
+            let gets = self.members.iter().filter(|get| get.block == id.block && get.position > shown_position);
+            let first_get = gets.min_by_key(|get| operations[get.operation as usize].completed);
+            cited.push(first_get.map_or(block.longest.operation, |get| get.operation));
             let reason = "an append is shown in two places, or where it cannot have been";
             return Err(Unplaced::impossible(cited, reason));
         };

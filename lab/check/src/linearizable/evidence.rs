@@ -34,6 +34,8 @@ pub(super) fn of_contradiction(history: &History, part: &[u32], found: Impossibl
     if history.model == ModelKind::Register {
         add_writers_transitively(history, part, &mut operations);
     }
+    let has_writers =
+        history.model != ModelKind::KeyValue || add_fragment_writers(history, part, &mut operations);
     // An algorithm knows which operations take part in a contradiction, but not which of them is
     // wrong, so its sentence may blame a correct read. For registers and sets only a known pattern
     // may name the wrong operation. None fits here, so the sentence merely lists the operations.
@@ -41,7 +43,7 @@ pub(super) fn of_contradiction(history: &History, part: &[u32], found: Impossibl
     if reason.is_empty() || only_patterns_may_blame {
         reason = sentence::no_order(history, &operations);
     }
-    let sufficient = is_violation_alone(history, &operations);
+    let sufficient = has_writers && is_violation_alone(history, &operations);
     Evidence { operations, reason, key: key_of(history, part), sufficient, cycle: Vec::new() }
 }
 
@@ -79,6 +81,30 @@ fn add_writers(history: &History, part: &[u32], operations: &mut Vec<u32>) {
     }
     operations.sort_unstable();
     operations.dedup();
+}
+
+/// Adds the puts and appends whose texts the gets among `operations` show. Without them, any get
+/// would look impossible. Returns `false`, and adds nothing, if they are too many to cite.
+fn add_fragment_writers(history: &History, part: &[u32], operations: &mut Vec<u32>) -> bool {
+    let at = |i: u32| &history.operations[i as usize];
+    let text = |value: Value| history.value(value).to_string();
+    let gets: Vec<String> = operations.iter().filter_map(|&i| at(i).value_read()).map(text).collect();
+    let is_shown = |&i: &u32| match at(i).call {
+        Call::Write(value) | Call::Append(value) => {
+            let fragment = text(value);
+            gets.iter().any(|get| get.contains(&fragment))
+        }
+        _ => false,
+    };
+    let mut cited: Vec<u32> = part.iter().copied().filter(is_shown).collect();
+    cited.extend(operations.iter());
+    cited.sort_unstable();
+    cited.dedup();
+    let is_short = cited.len() <= SHOWN_ALONE_MAX;
+    if is_short {
+        *operations = cited;
+    }
+    is_short
 }
 
 /// Whether these operations are known not to be linearizable when they are cut out of the history.

@@ -15,7 +15,11 @@ pub(crate) type Priority<'a> = (i64, &'a Datum);
 pub(crate) fn priority_of(element: &Datum) -> Priority<'_> {
     let number = match element {
         Datum::Int(number) => Some(*number as f64),
-        // A decimal is stored as its text. A text that spells an integer was in quotes.
+        // A ratio or a decimal is stored as its text. A text that spells an integer was in quotes.
+        Datum::Text(text) if let Some((numerator, denominator)) = text.split_once('/') => {
+            let parts = numerator.parse::<f64>().ok().zip(denominator.parse::<f64>().ok());
+            parts.map(|(numerator, denominator)| numerator / denominator)
+        }
         Datum::Text(text) if text.parse::<i64>().is_err() => text.parse().ok(),
         _ => None,
     };

@@ -13,8 +13,10 @@ mod etcd;
 mod plain;
 pub(crate) mod timeouts;
 mod versioned;
+mod wrong_number;
 
 pub use plain::Registers;
+pub(crate) use wrong_number::explain_wrong_number;
 
 use crate::history::{History, ModelKind};
 

@@ -6,9 +6,9 @@
 //! (TTL) from the invocation of its last renewal, because the store cannot have started the timer
 //! before that.
 //!
-//! No reply reports that a lease has expired. But its keys are deleted then, and a watch sees that.
-//! So if a lease with a TTL of 5 s is renewed at second 10, and a watch hears at second 12 that its
-//! key is gone although no request can have deleted it, the lease ended early.
+//! No reply reports that a lease has expired. But its keys are deleted then, and watches and reads
+//! see that. So if a lease with a TTL of 5 s is renewed at second 10, and a client learns at second
+//! 12 that its key is gone although no request can have deleted it, the lease ended early.
 //!
 //! An ID may be granted again once its lease has ended. So a renewal counts against a deletion only
 //! if it cannot belong to such a later lease. A second grant also shows that the first lease ended.
@@ -21,7 +21,9 @@ use std::collections::BTreeMap;
 
 use hashbrown::HashMap;
 
+use super::absences::{Absence, Facts};
 use crate::etcd::{Change, Put, RangeEnd, ReplyBody, Request, TxnOp};
+use crate::evidence::evidence;
 use crate::history::{Call, Clock, History, Key, Operation, Outcome, Reply, Time};
 use crate::verdict::{Evidence, Verdict};
 
@@ -46,7 +48,7 @@ struct Lease {
 struct Deletion {
     key: Key,
     revision: i64,
-    /// The time at which a watch received the event. The lease had ended by then.
+    /// The time at which a client received the event or the reply. The lease had ended by then.
     seen_at: Time,
     /// The time at which the first put of the key was invoked. The deletion cannot be earlier.
     first_put_at: Time,
@@ -55,23 +57,47 @@ struct Deletion {
 /// The verdict on all leases. It names the violation with the lowest lease ID.
 pub(super) fn check(history: &History) -> Verdict {
     let deletions = deletions_by_lease(history);
-    for (id, lease) in leases(history) {
-        if let Some(evidence) = renewed_after_revocation(history, id, &lease) {
+    let leases = leases(history);
+    for (&id, lease) in &leases {
+        if let Some(evidence) = renewed_after_revocation(history, id, lease) {
             return Verdict::Violated(evidence);
         }
-        if let Some(evidence) = refused_early(history, id, &lease) {
+        if let Some(evidence) = refused_early(history, id, lease) {
             return Verdict::Violated(evidence);
         }
-        if let Some(evidence) = granted_twice(history, id, &lease) {
+        if let Some(evidence) = granted_twice(history, id, lease) {
             return Verdict::Violated(evidence);
         }
         for (_, &deletion) in deletions.range((id, i64::MIN)..=(id, i64::MAX)) {
-            if let Some(evidence) = ended_early(history, id, &lease, deletion) {
+            if let Some(evidence) = ended_early(history, id, lease, deletion) {
                 return Verdict::Violated(evidence);
             }
         }
     }
-    Verdict::holds()
+    let facts = Facts::of(history);
+    let is_early = |absence| gone_early(history, &leases, &facts, &absence);
+    facts.absences(history).into_iter().find_map(is_early).map_or_else(Verdict::holds, Verdict::Violated)
+}
+
+/// Evidence that a reply lacked a key before its lease can have expired.
+fn gone_early(
+    history: &History,
+    leases: &BTreeMap<i64, Lease>,
+    facts: &Facts<'_>,
+    absence: &Absence,
+) -> Option<Evidence> {
+    let &Absence { key, lease: id, put, put_revision, shown_by, first_reply } = absence;
+    let at = |position: u32| &history.operations[position as usize];
+    let seen_at = at(first_reply).completed;
+    // The revision of the deletion is not known. The lowest possible one excuses the store most.
+    let revision = put_revision.saturating_add(1);
+    let deletion = Deletion { key, revision, seen_at, first_put_at: at(put).invoked };
+    let early = ended_early(history, id, leases.get(&id)?, deletion)?;
+    if history.clock != Clock::Shared || facts.may_be_changed(history, key, seen_at) {
+        return None;
+    }
+    let cited = early.operations.into_iter().chain([put, shown_by, first_reply]);
+    Some(evidence(cited, early.reason))
 }
 
 /// Whether a request about a lease was answered, and not with a refusal.
@@ -202,13 +228,12 @@ fn granted_twice(history: &History, id: i64, lease: &Lease) -> Option<Evidence> 
 
 /// Evidence that `deletion` was seen before the lease can have expired.
 fn ended_early(history: &History, id: i64, lease: &Lease, deletion: Deletion) -> Option<Evidence> {
-    // A revocation may end a lease at any time. This is conservative: even a revocation that came
-    // after the deletion turns the check off for this ID.
-    if !lease.revocations.is_empty() {
+    let at = |position: u32| &history.operations[position as usize];
+    let Deletion { key, seen_at, .. } = deletion;
+    // A revocation may end a lease at any time after its invocation.
+    if lease.revocations.iter().any(|&revocation| at(revocation).invoked <= seen_at) {
         return None;
     }
-    let at = |position: u32| &history.operations[position as usize];
-    let Deletion { key, revision, seen_at, .. } = deletion;
 
     // Find the last grant that certainly took effect before the deletion. Without one, it is not
     // known when the lease began.
@@ -224,7 +249,7 @@ fn ended_early(history: &History, id: i64, lease: &Lease, deletion: Deletion) ->
         return None;
     }
     let reason = format!(
-        "lease {id} was renewed at {renewed_at} for {ttl} s, but its key {} was gone at {seen_at} (revision {revision}), {} ns too early",
+        "lease {id} was renewed at {renewed_at} for {ttl} s, but its key {} was gone at {seen_at}, {} ns too early",
         history.key(key),
         earliest_end - seen_at
     );

@@ -8,7 +8,11 @@
 //!   even if the history is incomplete, or its replies are wrong too.
 //! - `log` confirms a guarantee, by comparing the streams with the log of the replayed store.
 //! - `leases` checks that no lease ends early, and that none is renewed after it was revoked.
+//!   `absences` finds the replies that show the end of a lease.
+//! - `arrivals` compares the arrival of each event with the requests that began later.
 
+mod absences;
+mod arrivals;
 mod leases;
 mod log;
 mod record;
@@ -16,9 +20,9 @@ mod streams;
 
 use self::record::Record;
 use crate::budget::Budget;
-use crate::doubts::{UNKNOWN_IN_REQUEST, UNKNOWN_IN_WATCH, is_grant, withheld_for};
+use crate::doubts::{self, is_grant};
 use crate::etcd::{DeleteRange, RangeEnd, Request, TxnOp};
-use crate::history::{Call, Datum, History, Outcome};
+use crate::history::{Call, Datum, History, Outcome, Withholds};
 pub use crate::verdict::WatchFinding;
 use crate::verdict::{Evidence, Exhausted, Limit, Verdict};
 
@@ -60,11 +64,34 @@ pub(crate) fn check_within(history: &History, budget: &Budget<'_>) -> Vec<WatchF
     if history.operations.iter().any(is_grant) {
         findings.push(WatchFinding { guarantee: "lease-timing", verdict: leases::check(history) });
     }
-    let doubts = [UNKNOWN_IN_REQUEST, UNKNOWN_IN_WATCH];
-    if let Some(unknown) = doubts.into_iter().find_map(|doubt| withheld_for(history, doubt)) {
+    let kinds = [Withholds::AllVerdicts, Withholds::WatchVerdicts];
+    if let Some(unknown) = kinds.into_iter().find_map(|kind| doubts::withheld(history, kind)) {
         findings.iter_mut().for_each(|finding| finding.verdict = unknown.clone());
     }
     findings
+}
+
+/// Corrects the verdict that the replies of a history are linearizable, if a request has missed a
+/// change that a watch had already received. `findings` gives the findings on the watches.
+pub(crate) fn with_arrivals(
+    history: &History,
+    of_replies: Verdict,
+    findings: impl FnOnce() -> Vec<WatchFinding>,
+) -> Verdict {
+    if of_replies.decided() == Some(false) {
+        return of_replies;
+    }
+    let Some(evidence) = arrivals::missed_event(history) else { return of_replies };
+    let reliable = findings().into_iter().find(|finding| finding.guarantee == "reliable");
+    match reliable.and_then(|finding| finding.verdict.decided()) {
+        Some(true) => Verdict::Violated(evidence),
+        // The watch may have invented the event, and is reported for that.
+        Some(false) => of_replies,
+        None => {
+            let progress = format!("{}, but that event could not be confirmed", evidence.reason);
+            Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress })
+        }
+    }
 }
 
 /// etcd refuses a transaction that puts a key and deletes it, except if the deleted range has no
