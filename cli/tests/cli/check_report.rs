@@ -140,3 +140,26 @@ fn a_closed_pipe_does_not_change_the_exit_status() {
         assert!(!said.contains("pipe"), "{said}");
     }
 }
+
+/// Without `--require`, the status is 0 only if some level was confirmed.
+#[test]
+fn the_status_says_whether_any_level_holds() {
+    let unanswered = r#"{"process":0,"f":"write","value":1,"start":0}"#;
+    for (history, status) in [
+        (MISSED_WRITES, 0),
+        ("P1: w(x,1)[0,10]; P2: r(x,7)[20,30]", 1),
+        ("{:process 0 :type :invoke :f :dequeue} {:process 0 :type :ok :f :dequeue :value 7}", 1),
+        (unanswered, 3),
+    ] {
+        let (found, said) = check(&[history]);
+        assert_eq!(found, status, "{said}");
+    }
+}
+
+#[test]
+fn skipped_entries_are_counted() {
+    let history = "{:type :info :stage 1} {:process :nemesis :type :info :f :kill} \
+        {:process 0 :type :invoke :f :write :value 1} {:process 0 :type :ok :f :write :value 1}";
+    let (_, said) = check(&[history]);
+    assert!(said.contains("skipped: 1 event of the nemesis, 1 note\n"), "{said}");
+}

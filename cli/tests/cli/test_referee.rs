@@ -90,3 +90,17 @@ fn a_missed_rate_is_reported() {
     assert!(results["warnings"].to_string().contains("instead of --rate 10000000"), "{results:#}");
     assert!(results["load"]["cpu_wait"].is_number(), "{results:#}");
 }
+
+/// Read committed does not forbid nodes that never replicate, but such a run has not shown it.
+#[test]
+fn nodes_that_never_converge_pass_only_with_a_flag() {
+    let sandbox = Sandbox::new();
+    for (flag, valid) in [("", None), ("--allow-divergence", Some(true))] {
+        let results = sandbox.json(&format!(
+            "-w txn-rw-register --consistency-models read-committed --node-count 2 --rate 50 --time-limit 1 \
+             --recovery-time 0.2 --timeout 60 --seed 1 {flag} --bin python3 fixtures/cheating.py txn-rw-register none 1"
+        ));
+        assert_eq!(results["valid"].as_bool(), valid, "{results:#}");
+        assert!(results.to_string().contains("the final reads of n"), "{results:#}");
+    }
+}

@@ -6,15 +6,17 @@
 //! stops early at a violation: ten processes, a hundred keys, half of the operations writes. Each
 //! point is CPU time, averaged over as many runs as fill a quarter of a second.
 
+#[path = "../../check/tests/check/referees/mod.rs"]
+mod referees;
+
 use std::time::{Duration, Instant};
 
+use crate::referees::workload::{Store, Workload};
 use synod_chart::{Axis, Chart, Color};
 use synod_check::budget::Budget;
 use synod_check::history::{Clock, History};
-use synod_check::reads_from::ReadsFrom;
-use synod_check::verdict::Level;
-use synod_check::workload::{Store, Workload};
-use synod_check::{causal, linearizable, sequential};
+use synod_check::verdict::Property;
+use synod_check::{Wanted, check};
 
 const ENOUGH: Duration = Duration::from_millis(250);
 
@@ -25,24 +27,16 @@ struct Curve {
     name: &'static str,
     color: Color,
     store: Store,
-    level: Level,
+    level: Property,
 }
 
 impl Curve {
-    const fn new(name: &'static str, color: Color, store: Store, level: Level) -> Curve {
+    const fn new(name: &'static str, color: Color, store: Store, level: Property) -> Curve {
         Curve { name, color, store, level }
     }
 
     fn holds(&self, history: &History) -> Option<bool> {
-        let budget = Budget::default();
-        match self.level {
-            Level::Linearizable => linearizable::check(history, &budget).0.decided(),
-            Level::Sequential => sequential::check(history, &budget).0.decided(),
-            level => {
-                let reads_from = ReadsFrom::of(history).ok()?;
-                causal::violates(&reads_from, level, &budget).ok().map(|violates| !violates)
-            }
-        }
+        check(history, Wanted::Only(&[self.level]), &Budget::default()).decided(self.level)
     }
 }
 
@@ -51,18 +45,18 @@ const LINES: [Curve; 6] = [
         "linearizable, unique values",
         Color::Amber,
         Store::Linearizable,
-        Level::Linearizable,
+        Property::Linearizable,
     ),
-    Curve::new("sequential", Color::Red, Store::Sequential, Level::Sequential),
-    Curve::new("causal memory (CM)", Color::Purple, Store::CausalMemory, Level::CausalMemory),
+    Curve::new("sequential", Color::Red, Store::Sequential, Property::Sequential),
+    Curve::new("causal memory (CM)", Color::Purple, Store::CausalMemory, Property::CausalMemory),
     Curve::new(
         "causal convergence (CCv)",
         Color::Blue,
         Store::Convergent,
-        Level::CausalConvergence,
+        Property::CausalConvergence,
     ),
-    Curve::new("pipelined (PRAM)", Color::Teal, Store::CausalMemory, Level::Pram),
-    Curve::new("session guarantees", Color::Gray, Store::Convergent, Level::WritesFollowReads),
+    Curve::new("pipelined (PRAM)", Color::Teal, Store::CausalMemory, Property::Pram),
+    Curve::new("session guarantees", Color::Gray, Store::Convergent, Property::WritesFollowReads),
 ];
 
 /// CPU time where the system reports it, so that a busy machine does not matter; otherwise

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::bail;
-use synod_check::assessment::Assessment;
 use synod_check::budget::Budget;
 use synod_check::formats::Reader;
 use synod_check::history::History;
-use synod_check::verdict::{Exhausted, Level, Limit, Verdict};
+use synod_check::verdict::{Exhausted, Limit, Property, Verdict};
+use synod_check::{Wanted, check};
 
-use crate::report::{Report, Style};
+use crate::report::{Checked, Report, Style};
 
 /// The search steps for each level and key. The caller waits for the answer, so a hard history gets
 /// "unknown".
@@ -37,23 +37,23 @@ pub struct Answer {
 /// If the text is not exactly one history.
 pub fn answer(history: &str, have_converged: bool) -> anyhow::Result<Answer> {
     let recordings = Reader::default().read_all(history.as_bytes(), "history")?;
-    let [recording] = &recordings[..] else {
+    let [recorded] = &recordings[..] else {
         bail!("expected one history, but found {}", recordings.len())
     };
     let budget = Budget { steps_max: STEPS, ..Budget::default() };
-    let mut assessment = Assessment::of(recording, &budget);
+    let mut checked = Checked { history: recorded, report: check(recorded, Wanted::All, &budget) };
     // The checker judges this level by the last reads, which a user may have made long before the
     // replicas converged. Only a value that nobody wrote stays a violation.
-    if !has_invented_value(&recording.history) {
-        for finding in &mut assessment.report.findings {
-            if finding.level == Level::Eventual {
+    if !has_invented_value(recorded) {
+        for finding in &mut checked.report.findings {
+            if finding.property == Property::Eventual {
                 finding.verdict = eventual_verdict(have_converged);
             }
         }
     }
     let style = Style { notes: Some(notes(history)), ..Style::default() };
-    let report = Report::new(&assessment, None, &style, &budget);
-    let line = |operation: u32| recording.history.operations[operation as usize].line;
+    let report = Report::new(&checked, None, &style, &budget);
+    let line = |operation: u32| recorded.operations[operation as usize].line;
     Ok(Answer {
         text: report.text(),
         cited_lines: report.cited().iter().copied().map(line).collect(),

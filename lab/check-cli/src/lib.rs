@@ -2,8 +2,8 @@
 //! one.
 //!
 //! Reads histories in any supported format and prints a report, or with `--json` one object per
-//! history. With `--require`, the exit status is for CI: 0 the level holds, 1 it does not, 2 the
-//! input is invalid, 3 unknown within the limits. The checker itself is a library without clock or
+//! history. The exit status is for CI: 0 the level of `--require` holds, or else any level; 1 it
+//! does not, or none does; 2 the input is invalid; 3 unknown. The checker itself is a library without clock or
 //! terminal; this crate adds both.
 
 use std::fs::File;
@@ -15,22 +15,22 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use synod_chart::{progress, text};
-use synod_check::assessment::{Assessment, Recording, Requirement};
 use synod_check::bracket::Bracket;
 use synod_check::budget::{Budget, Watcher};
 use synod_check::formats::{Format, ImportError, Keys, Mapping, Options, Reader, Robustness};
-use synod_check::guarantees::Guarantee;
-use synod_check::history::{Datum, ModelKind};
-use synod_check::verdict::Level;
-use synod_check::{html, json};
+use synod_check::history::{Datum, History, ModelKind};
+use synod_check::verdict::Property;
+use synod_check::{Wanted, explain, html, json};
 
 mod answer;
 mod argument;
 mod directories;
 mod report;
+mod status;
 
 pub use answer::{Answer, answer};
-use report::{Report, Required, Style};
+use report::{Checked, Report, Required, Style};
+use status::Status;
 
 /// The name of a history that is given as an argument.
 const ARGUMENT: &str = "the argument";
@@ -46,6 +46,7 @@ pub struct Args {
     #[arg(long)]
     json: bool,
     /// Exit with 1 unless every history has this level or guarantee (3 if that is unknown)
+    /// [default: any level]
     #[arg(long, value_name = "LEVEL", value_parser = parse_requirement)]
     require: Option<Bracket>,
     /// List all operations and steps of the violation
@@ -96,24 +97,17 @@ pub struct Args {
 
 fn parse_requirement(name: &str) -> Result<Bracket, String> {
     let of_transactions =
-        Level::TRANSACTIONS.into_iter().filter(|level| !Level::ALL.contains(level));
-    let levels = Level::ALL.into_iter().chain(of_transactions).map(Level::name);
-    let known: Vec<&str> = levels
-        .chain(Guarantee::ALL.iter().map(|guarantee| guarantee.name()))
-        .chain(Bracket::names())
-        .collect();
+        Property::TRANSACTIONS.into_iter().filter(|level| !Property::OPERATIONS.contains(level));
+    let levels = Property::OPERATIONS.into_iter().chain(of_transactions).map(Property::name);
+    let known: Vec<&str> =
+        levels.chain(Property::GUARANTEES.map(Property::name)).chain(Bracket::names()).collect();
     Bracket::by_name(name).ok_or_else(|| format!("unknown level; use one of {}", known.join(", ")))
 }
 
 fn parse_format(name: &str) -> Result<Format, String> {
     let known = || Format::ALL.map(|(_, name)| name).join(", ");
-    match name {
-        // The library reads this notation of sessions along with dbcop's.
-        "plume" | "polysi" => Ok(Format::Dbcop),
-        "textbook" => Ok(Format::Cases),
-        _ => Format::by_name(name)
-            .ok_or_else(|| format!("unknown format; use one of {}, plume, textbook", known())),
-    }
+    let name = if name == "polysi" { Format::Plume.name() } else { name };
+    Format::by_name(name).ok_or_else(|| format!("unknown format; use one of {}", known()))
 }
 
 fn parse_renaming(pair: &str) -> Result<(String, String), String> {
@@ -145,26 +139,6 @@ fn parse_datum(text: &str) -> Result<Datum, String> {
         (_, Ok(number)) => Datum::Int(number),
         _ => Datum::text(text),
     })
-}
-
-/// The result of the whole run; a later variant takes precedence.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Status {
-    Holds,
-    Unknown,
-    Fails,
-    Unusable,
-}
-
-impl From<Status> for ExitCode {
-    fn from(status: Status) -> ExitCode {
-        ExitCode::from(match status {
-            Status::Holds => 0,
-            Status::Fails => 1,
-            Status::Unusable => 2,
-            Status::Unknown => 3,
-        })
-    }
 }
 
 /// Checks every history of every file.
@@ -320,8 +294,7 @@ impl Batch<'_> {
     }
 
     fn check_input(&mut self, file: &Path, input: impl BufRead, name: &str, reader: &Reader) {
-        if let Err(error) = reader.read(input, name, &mut |recording| self.check_history(recording))
-        {
+        if let Err(error) = reader.read(input, name, &mut |history| self.check_history(history)) {
             self.reject_unreadable(file, &error);
         }
     }
@@ -355,50 +328,48 @@ impl Batch<'_> {
                 return;
             }
         }
-        self.check_history(run.finish().into());
+        self.check_history(run.finish());
     }
 
     /// Applies the flags that change what a history means, and judges it.
-    fn check_history(&mut self, mut recording: Recording) {
+    fn check_history(&mut self, mut history: History) {
         if self.failed.is_some() {
             return;
         }
         self.checked += 1;
         if let Some(total) = self.args.total {
-            if recording.history.model != ModelKind::Bank {
+            if history.model != ModelKind::Bank {
                 let why = format!(
                     "--total applies to a bank, but this was read as {}",
-                    recording.read_as()
+                    history.read_as()
                 );
-                self.reject(Path::new(&recording.history.name), &why);
+                self.reject(Path::new(&history.name), &why);
                 return;
             }
-            recording.set_total(total);
+            history.total = Some(total);
         }
         if self.args.require.as_ref().is_some_and(Bracket::is_isolation_level) {
-            recording.judge_as_transactions();
+            history.judge_as_transactions();
         }
-        if let Err(error) = self.judge(&recording) {
+        if let Err(error) = self.judge(&history) {
             self.failed = Some(error);
         }
     }
 
     /// Sets the exit status by `--require`, and returns the answer.
-    fn require<'a>(&mut self, model: &'a Bracket, assessment: &Assessment<'_>) -> Required<'a> {
-        let file = &assessment.recording.history.name;
-        let (holds, by) = model.decided(assessment);
+    fn require<'a>(&mut self, model: &'a Bracket, checked: &Checked<'_>) -> Required<'a> {
+        let file = &checked.history.name;
+        let (holds, by) = model.decided(&checked.report);
         let (status, reason) = match holds {
             Some(true) => (Status::Holds, "holds, because it follows from"),
             Some(false) => (Status::Fails, "is violated, because it implies"),
             None => (Status::Unknown, "is unknown, because the checker can only derive it from"),
         };
-        let is_derived =
-            !model.is_exact() && model.own_guarantee().map(Requirement::Guarantee) != Some(by);
+        let is_derived = !model.is_exact() && model.own_guarantee() != Some(by);
         if is_derived {
             eprintln!("{file}: {} {reason} {}", model.name, by.name());
-        } else if matches!(by, Requirement::Guarantee(guarantee) if assessment.guarantee(guarantee).is_none())
-        {
-            eprintln!("{file}: {} does not apply to {}", by.name(), assessment.recording.read_as());
+        } else if !by.is_level() && checked.report.finding(by).is_none() {
+            eprintln!("{file}: {} does not apply to {}", by.name(), checked.history.read_as());
         }
         self.status = self.status.max(status);
         let derived_name = is_derived.then_some(model.name.as_str());
@@ -406,38 +377,42 @@ impl Batch<'_> {
     }
 
     /// Judges a history, prints the result, and writes the page of `--html`.
-    fn judge(&mut self, recording: &Recording) -> anyhow::Result<()> {
-        let history = &recording.history;
+    fn judge(&mut self, history: &History) -> anyhow::Result<()> {
         let terminal = Terminal::new(&history.name);
         let budget = budget(self.args, &terminal);
-        let mut assessment = Assessment::of(recording, &budget);
-        if let Some(guarantee) = self.args.require.as_ref().and_then(Bracket::own_guarantee) {
-            assessment.include(guarantee, &budget);
-        }
+        let guarantee = self.args.require.as_ref().and_then(Bracket::own_guarantee);
+        let wanted = guarantee.map_or(Wanted::All, Wanted::AllAnd);
+        let checked = Checked { history, report: synod_check::check(history, wanted, &budget) };
         progress::clear();
         let mut required = None;
         if let Some(model) = &self.args.require {
-            required = Some(self.require(model, &assessment));
+            required = Some(self.require(model, &checked));
+        } else {
+            self.status = self.status.max(Status::without_requirement(history, &checked.report));
         }
         if self.args.json {
-            print(&format!("{}\n", json::assessment_line(&assessment)))?;
+            print(&format!("{}\n", json::line(history, &checked.report)))?;
             // With --json, standard output has JSON only.
             if self.args.explain
-                && let Some(words) = assessment
-                    .explanation_within(required.map(|required| required.decided_by), &budget)
+                && let Some(words) = explain::explanation(
+                    history,
+                    &checked.report,
+                    required.map(|required| required.decided_by),
+                    &budget,
+                )
             {
                 eprintln!("{words}");
             }
         } else {
             let is_named = !["-", ARGUMENT].contains(&history.name.as_str());
             let style = Style { is_named, explains: self.args.explain, notes: None };
-            let report = Report::new(&assessment, required.as_ref(), &style, &budget);
+            let report = Report::new(&checked, required.as_ref(), &style, &budget);
             let gap = if self.checked > 1 { "\n" } else { "" };
             print(&format!("{gap}{}{}", report.text(), report.footer(self.args.details)))?;
         }
         if let Some(page) = &self.args.html {
             let page = numbered(page, self.checked);
-            std::fs::write(&page, html::page_within(history, &assessment.report, &budget))
+            std::fs::write(&page, html::page(history, &checked.report, &budget))
                 .with_context(|| format!("cannot write {}", page.display()))?;
         }
         Ok(())

@@ -10,16 +10,19 @@
 //! balance. The exit status is 1 if a verdict on them is wrong or unknown, so that a wrong answer
 //! cannot pass for a fast one.
 
+#[path = "../tests/check/referees/mod.rs"]
+mod referees;
+
 mod teller;
 
 use std::error::Error;
 use std::num::ParseIntError;
 use std::time::Instant;
 
-use synod_check::assessment::{Assessment, Requirement};
 use synod_check::budget::Budget;
 use synod_check::formats::Reader;
-use synod_check::guarantees::Guarantee;
+use synod_check::verdict::Property;
+use synod_check::{Wanted, check, explain};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let run = teller::Run {
@@ -61,19 +64,19 @@ fn with_one_wrong_balance(history: &str) -> String {
 fn check_and_report(name: &str, history: &str) -> Result<Option<bool>, Box<dyn Error>> {
     let start = Instant::now();
     let recording = Reader::default().read_all(history.as_bytes(), name)?.remove(0);
-    let assessment = Assessment::of(&recording, &Budget::default());
+    let report = check(&recording, Wanted::All, &Budget::default());
     let seconds = start.elapsed().as_secs_f64();
 
-    let operations = assessment.report.operations;
-    let timeouts = synod_check::reading::unanswered(&recording.history);
+    let operations = report.operations;
+    let timeouts = recording.unanswered();
     println!("{name}: {operations} operations, {timeouts} timeouts, {seconds:.2} s");
 
-    let holds = assessment.decided(Requirement::Guarantee(Guarantee::Bank));
+    let holds = report.decided(Property::Bank);
     let verdict = match holds {
         Some(true) => "hold",
         Some(false) => "are violated",
         None => "unknown",
     };
-    println!("  the invariants {verdict}; {}", assessment.summary());
+    println!("  the invariants {verdict}; {}", explain::in_brief(&recording, &report));
     Ok(holds)
 }

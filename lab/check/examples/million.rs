@@ -229,7 +229,9 @@ fn write_txn_request(
 #[cfg(test)]
 mod tests {
     use synod_check::budget::Budget;
-    use synod_check::{formats, linearizable};
+    use synod_check::formats::Reader;
+    use synod_check::verdict::Property;
+    use synod_check::{Wanted, check};
 
     /// Stale reads are still a violation if the history is so short that the store has fewer
     /// revisions than `STALE_REVISIONS` when they happen.
@@ -237,7 +239,11 @@ mod tests {
     fn a_short_history_can_be_stale() {
         let mut out = Vec::new();
         super::write_etcd(&mut out, 200, 100..100 + super::STALE_ETCD_OPERATIONS).unwrap();
-        let histories = formats::read_all(&out[..], "stale", &formats::Options::default()).unwrap();
-        assert_eq!(linearizable::check(&histories[0], &Budget::default()).0.decided(), Some(false));
+        let histories = Reader::default().read_all(&out[..], "stale").unwrap();
+        assert_eq!(
+            check(&histories[0], Wanted::Only(&[Property::Linearizable]), &Budget::default())
+                .decided(Property::Linearizable),
+            Some(false)
+        );
     }
 }

@@ -11,12 +11,15 @@
 //! that are still possible. After `put a=1` that set is "1 or nothing". If `get a` then returns
 //! nothing, only "nothing" remains, and a later `get a` must not return 1.
 
+#[path = "../tests/check/referees/mod.rs"]
+mod referees;
+
 use std::collections::HashMap;
 use std::error::Error;
 
+use crate::referees::generate::Random;
 use synod_check::budget::Budget;
 use synod_check::custom::{Checker, NondeterministicModel, Operation, PowerSet, Recorder};
-use synod_check::generate::Random;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Call {

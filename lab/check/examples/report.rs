@@ -10,9 +10,11 @@ use std::error::Error;
 use std::fs::File;
 use std::io::BufReader;
 
-use synod_check::assessment::Assessment;
 use synod_check::budget::Budget;
 use synod_check::formats::Reader;
+use synod_check::history::History;
+use synod_check::verdict::Report;
+use synod_check::{Wanted, check, explain};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let wants_json = std::env::args().any(|argument| argument == "--json");
@@ -29,23 +31,22 @@ fn main() -> Result<(), Box<dyn Error>> {
         };
         for recording in recordings {
             // The budget bounds the search. A level that it cannot decide is reported as unknown.
-            let assessment = Assessment::of(&recording, &Budget::default());
+            let report = check(&recording, Wanted::All, &Budget::default());
             if wants_json {
-                println!("{}", synod_check::json::assessment_line(&assessment));
+                println!("{}", synod_check::json::line(&recording, &report));
             } else {
-                print_text(&assessment);
+                print_text(&recording, &report);
             }
         }
     }
     Ok(())
 }
 
-fn print_text(assessment: &Assessment) {
-    let report = &assessment.report;
-    println!("{}: {} ({})", report.name, assessment.summary(), report.model);
-    // `None` means that no particular level is required, so the assessment chooses which violation
+fn print_text(history: &History, report: &Report) {
+    println!("{}: {} ({})", report.name, explain::in_brief(history, report), report.model);
+    // `None` means that no particular level is required, so the report chooses which violation
     // to explain.
-    if let Some(explanation) = assessment.explanation(None) {
+    if let Some(explanation) = explain::explanation(history, report, None, &Budget::default()) {
         println!("{explanation}");
     }
 }

@@ -16,12 +16,15 @@
 //! commits at its effect time, around which `schedule` gives it an interval. The store keeps every
 //! version of a key, so a transaction can read as of an earlier time.
 
+#[path = "../tests/check/referees/mod.rs"]
+mod referees;
+
 mod schedule;
 
 use std::io::{self, BufWriter, Write};
 
+use crate::referees::generate::Random;
 use schedule::{Interval, Schedule};
-use synod_check::generate::Random;
 
 /// Any seed would do, but measurements are comparable only while it stays the same.
 const SEED: u64 = 0x5eed;
@@ -208,9 +211,11 @@ impl Generator {
 /// On histories too long for brute force, the checker finds the level of the store.
 #[cfg(test)]
 mod tests {
+    use synod_check::budget::Budget;
+    use synod_check::formats::Reader;
     use synod_check::history::{Clock, History};
-    use synod_check::verdict::Level;
-    use synod_check::{budget::Budget, formats, ladder};
+    use synod_check::verdict::Property;
+    use synod_check::{Wanted, check};
 
     use super::{Datatype, Generator, Random, Store};
 
@@ -224,12 +229,13 @@ mod tests {
         for index in 0..500 {
             generator.write_transaction(&mut text, index).unwrap();
         }
-        formats::read_all(&text[..], "long", &formats::Options::default()).unwrap().remove(0)
+        Reader::default().read_all(&text[..], "long").unwrap().remove(0)
     }
 
     /// The limit of steps is arbitrary; it stops a search that finds no order.
-    fn holds(history: &History, level: Level) -> Option<bool> {
-        ladder::check(history, &Budget { steps_max: 2_000_000, ..Budget::default() }).decided(level)
+    fn holds(history: &History, level: Property) -> Option<bool> {
+        check(history, Wanted::All, &Budget { steps_max: 2_000_000, ..Budget::default() })
+            .decided(level)
     }
 
     /// A serial store is proved strictly serializable. A store of snapshots is proved snapshot
@@ -240,10 +246,14 @@ mod tests {
             let mut skewed = 0;
             for seed in 0..ROUNDS {
                 let serial = history(datatype, Store::Serial, seed);
-                assert_eq!(holds(&serial, Level::Linearizable), Some(true), "seed {seed}");
+                assert_eq!(holds(&serial, Property::Linearizable), Some(true), "seed {seed}");
                 let snapshots = history(datatype, Store::Snapshot, seed);
-                assert_eq!(holds(&snapshots, Level::SnapshotIsolation), Some(true), "seed {seed}");
-                skewed += u64::from(holds(&snapshots, Level::Serializable) == Some(false));
+                assert_eq!(
+                    holds(&snapshots, Property::SnapshotIsolation),
+                    Some(true),
+                    "seed {seed}"
+                );
+                skewed += u64::from(holds(&snapshots, Property::Serializable) == Some(false));
             }
             assert!(skewed > ROUNDS / 2, "only {skewed} of {ROUNDS} have write skew");
         }
@@ -258,7 +268,7 @@ mod tests {
         for seed in 0..ROUNDS / 4 {
             let mut history = history(Datatype::Register, Store::Serial, seed);
             history.clock = Clock::PerProcess;
-            verdicts.push(holds(&history, Level::Serializable));
+            verdicts.push(holds(&history, Property::Serializable));
         }
         assert!(verdicts.contains(&Some(true)) && !verdicts.contains(&Some(false)), "{verdicts:?}");
     }

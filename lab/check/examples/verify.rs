@@ -10,6 +10,8 @@
 //! - `cannot be verified`: the verifier does not support this kind of explanation.
 //! - `REJECTED`: the checker or the verifier has a bug. The exit status is then 1.
 
+#[path = "../tests/check/referees/mod.rs"]
+mod referees;
 #[path = "../tests/check/planted/verifier/mod.rs"]
 mod verifier;
 
@@ -19,16 +21,17 @@ use std::io::BufReader;
 use std::process::ExitCode;
 
 use synod_check::budget::Budget;
-use synod_check::formats::{self, Options};
+use synod_check::formats::Reader;
 use synod_check::history::History;
-use synod_check::ladder;
+use synod_check::{Wanted, check};
 use verifier::{Explanation, Rejected};
 
 fn main() -> Result<ExitCode, Box<dyn Error>> {
     let mut rejections = 0;
     for path in std::env::args().skip(1) {
         let file = File::open(&path).map_err(|error| format!("cannot open {path}: {error}"))?;
-        let histories = formats::read_all(BufReader::new(file), &path, &Options::default())
+        let histories = Reader::default()
+            .read_all(BufReader::new(file), &path)
             .map_err(|error| format!("{path}: {error}"))?;
         for history in histories {
             rejections += verify_explanations(&path, &history);
@@ -40,7 +43,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
 /// Checks a history, and prints the verifier's result for each explanation. Returns the number of
 /// explanations that the verifier rejected.
 fn verify_explanations(path: &str, history: &History) -> usize {
-    let report = ladder::check(history, &Budget::default());
+    let report = check(history, Wanted::All, &Budget::default());
     let mut rejections = 0;
     for finding in &report.findings {
         // Only a violated level has an explanation.

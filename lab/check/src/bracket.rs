@@ -8,8 +8,7 @@
 //! Strong session snapshot isolation also has a check of its own, which can decide it where its
 //! bracket does not.
 
-use crate::assessment::{Assessment, Requirement};
-use crate::guarantees::Guarantee;
+use crate::verdict::{Property, Report};
 
 /// Each row has Elle's name of a model, a level that implies the model, and the levels that the
 /// model implies. For transactions, "linearizable" means strict serializable, and "sequential"
@@ -46,17 +45,17 @@ const BRACKETS: [(&str, &str, &[&str]); 19] = [
     ("strong-read-uncommitted", "linearizable", &["read-uncommitted"]),
 ];
 
-/// A consistency model, between the requirements that decide it. If the checker has the model
-/// itself, `stronger` and `weaker` are both that requirement.
+/// A consistency model, between the properties that decide it. If the checker has the model
+/// itself, `stronger` and `weaker` are both that property.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Bracket {
     /// The model's name, in lower case and with hyphens.
     pub name: String,
-    /// A requirement that implies the model.
-    pub stronger: Requirement,
-    /// The requirements that the model implies; at least one.
-    pub weaker: Vec<Requirement>,
+    /// A property that implies the model.
+    pub stronger: Property,
+    /// The properties that the model implies; at least one.
+    pub weaker: Vec<Property>,
 }
 
 impl Bracket {
@@ -65,24 +64,24 @@ impl Bracket {
     pub fn by_name(name: &str) -> Option<Bracket> {
         let name =
             name.trim().trim_start_matches(':').replace(['_', ' '], "-").to_ascii_lowercase();
-        // The table comes first. Strong session snapshot isolation is also a requirement, but its
+        // The table comes first. Strong session snapshot isolation is also a property, but its
         // own check runs only on request and may give up, so it needs its bracket too.
         let Some((_, stronger, weaker_names)) = BRACKETS.iter().find(|(known, ..)| *known == name)
         else {
-            let exact = Requirement::by_name(&name)?;
+            let exact = Property::by_name(&name)?;
             return Some(Bracket { name, stronger: exact, weaker: vec![exact] });
         };
-        // The table names only requirements that the checker has, so these lookups succeed.
-        let stronger = Requirement::by_name(stronger)?;
+        // The table names only properties that the checker has, so these lookups succeed.
+        let stronger = Property::by_name(stronger)?;
         let mut weaker = Vec::new();
         for weaker_name in *weaker_names {
-            weaker.push(Requirement::by_name(weaker_name)?);
+            weaker.push(Property::by_name(weaker_name)?);
         }
         Some(Bracket { name, stronger, weaker })
     }
 
     /// The names of the models that have a row in the table of brackets. `by_name` also accepts the
-    /// name of every requirement.
+    /// name of every property.
     pub fn names() -> Vec<&'static str> {
         BRACKETS.map(|(name, ..)| name).to_vec()
     }
@@ -94,35 +93,35 @@ impl Bracket {
         self.weaker.iter().any(|weaker| weaker.is_isolation_level())
     }
 
-    /// Whether the model is the same as one of the checker's requirements, so that the bracket
+    /// Whether the model is the same as one of the checker's properties, so that the bracket
     /// leaves no gap.
     pub fn is_exact(&self) -> bool {
         self.weaker == [self.stronger]
     }
 
-    /// The guarantee that checks this very model, if there is one. Pass it to
-    /// [`Assessment::include`] to decide the model where the levels around it do not.
-    pub fn own_guarantee(&self) -> Option<Guarantee> {
-        Guarantee::by_name(&self.name)
+    /// The guarantee that checks this very model, if there is one. Ask for it by
+    /// [name](crate::Wanted::AllAnd) to decide the model where the levels around it do not.
+    pub fn own_guarantee(&self) -> Option<Property> {
+        Property::by_name(&self.name).filter(|property| !property.is_level())
     }
 
-    /// Whether the model holds (`None` if unknown), and the requirement whose verdict shows that.
-    /// If the result is unknown, that requirement is `stronger`, which was not shown to hold.
-    pub fn decided(&self, assessment: &Assessment<'_>) -> (Option<bool>, Requirement) {
+    /// Whether the model holds (`None` if unknown), and the property whose verdict shows that.
+    /// If the result is unknown, that property is `stronger`, which was not shown to hold.
+    pub fn decided(&self, report: &Report) -> (Option<bool>, Property) {
         // A check of the model itself leaves no gap, so it is preferred to the bracket.
-        if let Some(own) = self.own_guarantee().map(Requirement::Guarantee)
-            && let Some(holds) = assessment.decided(own)
+        if let Some(own) = self.own_guarantee()
+            && let Some(holds) = report.decided(own)
         {
             return (Some(holds), own);
         }
         for &weaker in &self.weaker {
-            if assessment.decided(weaker) == Some(false) {
+            if report.decided(weaker) == Some(false) {
                 return (Some(false), weaker);
             }
         }
-        match assessment.decided(self.stronger) {
+        match report.decided(self.stronger) {
             Some(true) => (Some(true), self.stronger),
-            // A history may violate the stronger requirement and still have this model.
+            // A history may violate the stronger property and still have this model.
             Some(false) | None => (None, self.stronger),
         }
     }

@@ -12,13 +12,14 @@ use crate::etcd::{
     self, COUNT_ONLY, Change, Previous, Range, RangeReply, ReplyBody, Request, TxnOp, TxnReply,
     UNRECORDED, WatchStream,
 };
+use crate::evidence::without_success;
 use crate::history::{
     Access, AccessKind, Call, History, ModelKind, Operation, Outcome, Reply, Value, Warning,
     WarningKind, Withholds,
 };
 use crate::linearizable::revisions;
 use crate::model::store::Origin;
-use crate::verdict::{Exhausted, Limit, Verdict};
+use crate::verdict::{Caveat, Exhausted, Limit, Property, Verdict};
 
 /// From this many attempts on, it is taken to be no accident that none of them succeeded. A smaller
 /// number would cast doubt on short examples that have a failed operation or two.
@@ -33,6 +34,39 @@ pub(crate) fn withheld(history: &History, withholds: Withholds) -> Option<Verdic
     let doubt = history.doubts.iter().find(|doubt| doubt.withholds == withholds)?;
     let progress = doubt.reason.clone();
     Some(Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress }))
+}
+
+/// The reasons why this history cannot confirm a property, the most general first.
+pub(crate) fn caveats(history: &History) -> Vec<Caveat> {
+    let no_success = match without_success(history) {
+        Some(Verdict::Unknown(why)) => Some(why.progress),
+        _ => None,
+    };
+    let mut of_input = history.doubts.iter();
+    let of_input = of_input.find(|doubt| doubt.withholds != Withholds::WatchVerdicts);
+    let general = no_success
+        .or_else(|| Some(of_input?.reason.clone()))
+        .or_else(|| one_sided(history))
+        .or_else(|| uncompared_results(history).filter(|_| history.has_model()));
+
+    let mut caveats = Vec::new();
+    let mut add = |reason: Option<String>, applies_to: fn(Property) -> bool| {
+        caveats.extend(reason.map(|reason| Caveat { reason, applies_to }));
+    };
+    add(general, |_| true);
+    if history.model == ModelKind::Etcd {
+        // Only these guarantees follow from the streams alone.
+        let no_requests = history.operations.is_empty().then(|| "no request is recorded".into());
+        add(no_requests, |property| {
+            !matches!(
+                property,
+                Property::Ordered | Property::Unique | Property::Atomic | Property::Filter
+            )
+        });
+        add(unordered_arrivals(history), |property| property == Property::Linearizable);
+        add(untimed_leases(history), |property| property == Property::LeaseTiming);
+    }
+    caveats
 }
 
 /// Whether an operation asks for a new lease, whatever its outcome.
@@ -109,7 +143,7 @@ fn few_successes_among(
 
 /// The reason to doubt a history in which no read succeeded, or all writes failed. Without a read,
 /// nothing shows what the store holds. Without a write, there was nothing that it could lose.
-pub(crate) fn one_sided(history: &History) -> Option<String> {
+fn one_sided(history: &History) -> Option<String> {
     let reads = history.operations.iter().filter(|operation| has_read(operation));
     if !reads.clone().any(Operation::is_ok) {
         // This returns `None` if the reads are too few, without checking the writes. No case is
@@ -138,7 +172,7 @@ const RESULTS: &str = "results of reads";
 
 /// The reason to doubt a history whose replies lack what a check must compare. A missing revision or
 /// version is no such reason by itself: the checks then try every order that the values allow.
-pub(crate) fn uncompared_results(history: &History) -> Option<String> {
+fn uncompared_results(history: &History) -> Option<String> {
     let Lacking(names) = lacking(history);
     if names.contains(&RESULTS) || names.contains(&"pairs") {
         return Some("some reads have no recorded result".into());
@@ -151,18 +185,17 @@ pub(crate) fn uncompared_results(history: &History) -> Option<String> {
 }
 
 /// The reason why the replies and events of a history cannot show that no lease ended early.
-pub(crate) fn untimed_leases(history: &History) -> Option<String> {
-    let has_no_ttl = |operation: &Operation| {
-        matches!(&operation.call, Call::Etcd(request) if matches!(**request, Request::LeaseGrant { ttl: ..=0, .. }))
-    };
+fn untimed_leases(history: &History) -> Option<String> {
+    let has_no_ttl = |operation: &Operation| matches!(&operation.call, Call::Etcd(request) if matches!(**request, Request::LeaseGrant { ttl: ..=0, .. }));
     if history.operations.iter().any(|operation| operation.is_ok() && has_no_ttl(operation)) {
         return Some("the time to live of a lease is not recorded".into());
     }
-    lacks_revisions(history).then(|| "replies without a revision do not show when a lease ended".into())
+    lacks_revisions(history)
+        .then(|| "replies without a revision do not show when a lease ended".into())
 }
 
 /// The reason why the arrival of watch events cannot be compared with later reads.
-pub(crate) fn unordered_arrivals(history: &History) -> Option<String> {
+fn unordered_arrivals(history: &History) -> Option<String> {
     let mut responses = history.watches.iter().flat_map(|stream| &stream.responses);
     let has_arrival = responses.any(|response| response.time != 0 && !response.events.is_empty());
     (has_arrival && lacks_revisions(history))
@@ -188,9 +221,7 @@ fn lacking(history: &History) -> Lacking {
     let mut lacking = Lacking::default();
     for operation in &history.operations {
         match (&operation.call, operation.reply()) {
-            (Call::Read | Call::Dequeue, Some(Reply::Done)) => {
-                lacking.note(true, RESULTS)
-            }
+            (Call::Read | Call::Dequeue, Some(Reply::Done)) => lacking.note(true, RESULTS),
             (Call::Read, Some(Reply::Values(pair))) if history.model == ModelKind::Versioned => {
                 lacking.note(pair.first() == Some(&Value::NIL), "versions");
             }

@@ -32,7 +32,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::budget::Budget;
 use crate::convergence;
 use crate::history::{Clock, History, Key, ModelKind, NEVER, Operation, Process, Time, Value};
 use crate::reads_from::{Op, ReadsFrom, Source, Undecidable, canonical, read_value};
@@ -41,32 +40,9 @@ use crate::verdict::{Evidence, Exhausted, Limit, Staleness, Verdict};
 const ALGORITHM: &str = "last reads at rest";
 
 /// Checks convergence, and measures staleness if the history has one clock and determines which
-/// write each read saw. Returns the verdict, the name of the algorithm, and the staleness. It needs
-/// no search, and so ignores the budget.
-///
-/// ```
-/// use synod_check::{budget::Budget, eventual, generate::Script};
-///
-/// let history = Script::new()
-///     .write("p", "x", 1).at(0, 10)
-///     .read("q", "x", 0).at(15, 20)   // stale, but not the last read
-///     .read("q", "x", 1).at(25, 30)
-///     .history();
-/// let (verdict, _, staleness) = eventual::check(&history, &Budget::default());
-/// assert_eq!(verdict.decided(), Some(true));
-/// let staleness = staleness.unwrap();
-/// assert_eq!((staleness.fresh, staleness.stale, staleness.oldest), (1, 1, 5));
-/// ```
-pub fn check(history: &History, _budget: &Budget) -> (Verdict, String, Option<Staleness>) {
-    check_with_final_reads(history, &[])
-}
-
-/// Like [`check`], for an input that marks the final reads of its sets or counters: the reads that
-/// a test makes after its last update. `marked` has their invocation times.
-pub(crate) fn check_with_final_reads(
-    history: &History,
-    marked: &[Time],
-) -> (Verdict, String, Option<Staleness>) {
+/// write each read saw. Returns the verdict, the name of the algorithm, and the staleness.
+pub(crate) fn check(history: &History) -> (Verdict, String, Option<Staleness>) {
+    let marked = &history.final_reads;
     if matches!(history.model, ModelKind::Set | ModelKind::Counter) {
         return (convergence::check(history, marked), convergence::ALGORITHM.to_string(), None);
     }
@@ -170,14 +146,8 @@ fn compare_last_reads(history: &History) -> Verdict {
 
 /// Whether each process's last read of each key returned the same as the others'. Unlike `check`,
 /// this ignores times and counts every read as at rest.
-///
-/// ```
-/// use synod_check::{eventual, generate::Script};
-///
-/// let history = Script::new().write("p", "x", 1).read("q", "x", 0).read("r", "x", 1).history();
-/// assert!(!eventual::last_reads_agree(&history));
-/// ```
-pub fn last_reads_agree(history: &History) -> bool {
+#[cfg(test)]
+pub(crate) fn last_reads_agree(history: &History) -> bool {
     disagreement(history, &vec![Time::MIN; history.keys.len()]).is_none()
 }
 

@@ -1,9 +1,9 @@
 //! Verdicts and evidence that several checkers build in the same way.
 
-use crate::explain::words;
+use crate::budget::Budget;
+use crate::describe::words;
 use crate::history::{History, Operation};
-use crate::reading;
-use crate::verdict::{Evidence, Exhausted, Limit, Verdict};
+use crate::verdict::{Evidence, Exhausted, Finding, Limit, Property, Verdict};
 
 /// An unknown verdict if no operation succeeded and no watch was recorded; otherwise `None`. Such a
 /// history violates nothing, so even a dead store would pass without this rule. A watch can be
@@ -14,7 +14,7 @@ pub(crate) fn without_success(history: &History) -> Option<Verdict> {
     if shows_something {
         return None;
     }
-    let unanswered = reading::unanswered(history);
+    let unanswered = history.unanswered();
     let failed = history.operations.len() - unanswered;
     let progress =
         format!("no operation succeeded ({failed} failed, {unanswered} without an answer)");
@@ -38,4 +38,19 @@ pub(crate) fn evidence(operations: impl IntoIterator<Item = u32>, reason: String
 /// Names the process of the operation at a position, such as "process 4".
 pub(crate) fn who(history: &History, position: u32) -> String {
     words::who(history, &history.operations[position as usize])
+}
+
+/// Runs and times the check of a guarantee. If no operation succeeded, the verdict is unknown without
+/// a check, because a store that is down would pass it.
+pub(crate) fn timed_finding(
+    property: Property,
+    algorithm: &str,
+    history: &History,
+    budget: &Budget<'_>,
+    check: impl FnOnce(&History) -> Verdict,
+) -> Finding {
+    let begin = budget.watcher.now();
+    let verdict = without_success(history).unwrap_or_else(|| check(history));
+    let elapsed = budget.watcher.now().saturating_sub(begin);
+    Finding { property, verdict, algorithm: algorithm.into(), elapsed }
 }

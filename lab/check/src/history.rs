@@ -26,6 +26,8 @@
 
 use crate::etcd;
 pub use crate::interned::{Datum, Key, NEVER, Process, Table, Time, Value};
+pub use crate::model_kind::{ModelKind, is_local, is_transactional};
+use crate::workload::Workload;
 
 /// A request. The operation's [`key`](Operation::key) is the object, unless stated otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -221,73 +223,6 @@ pub enum Clock {
     PerProcess,
 }
 
-/// The kind of object that a history is about. It selects the model.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum ModelKind {
-    /// One register for each key: read, write, cas, delete.
-    Register,
-    /// One register for each key, with a version that counts its writes. Replies have the version
-    /// beside the value, as in Jepsen's tests of etcd.
-    Versioned,
-    /// A text for each key: get, put, append.
-    KeyValue,
-    /// etcd's store: one revision for all keys.
-    Etcd,
-    /// A set for each key: add, remove, read of all members.
-    Set,
-    /// A counter for each key: increment, read.
-    Counter,
-    /// A first-in-first-out queue for each key.
-    Queue,
-    /// A queue without order for each key.
-    Bag,
-    /// A last-in-first-out stack for each key.
-    Stack,
-    /// A priority queue for each key: the least element comes out first.
-    PriorityQueue,
-    /// A mutex for each key, with fencing tokens that grow.
-    Mutex,
-    /// Lists under transactions over many keys: append, read.
-    ListAppend,
-    /// Registers under transactions over many keys: read, write.
-    TxnRegister,
-    /// Accounts with balances: transfer, read of all.
-    Bank,
-}
-
-crate::names::named! {
-    /// Every model with the name that `--model` and histories use.
-    ModelKind: Register = "register", Versioned = "versioned-register", KeyValue = "kv", Etcd = "etcd",
-        Set = "set", Counter = "counter", Queue = "queue", Bag = "unordered-queue", Stack = "stack",
-        PriorityQueue = "priority-queue", Mutex = "mutex", ListAppend = "list-append",
-        TxnRegister = "txn-register", Bank = "bank",
-}
-
-/// Whether the operations of this model are transactions. They are judged by isolation levels
-/// instead of the levels of single operations.
-pub fn is_transactional(model: ModelKind) -> bool {
-    matches!(model, ModelKind::ListAppend | ModelKind::TxnRegister | ModelKind::Bank)
-}
-
-/// Whether each operation touches only one key. Linearizability can then be judged key by key
-/// (locality: Herlihy and Wing 1990, theorem 1). etcd's store is not local, although it is not
-/// judged by isolation levels either: all its keys share one revision.
-pub fn is_local(model: ModelKind) -> bool {
-    match model {
-        ModelKind::Register
-        | ModelKind::Versioned
-        | ModelKind::KeyValue
-        | ModelKind::Set
-        | ModelKind::Counter
-        | ModelKind::Queue
-        | ModelKind::Bag
-        | ModelKind::Stack
-        | ModelKind::PriorityQueue
-        | ModelKind::Mutex => true,
-        ModelKind::Etcd | ModelKind::ListAppend | ModelKind::TxnRegister | ModelKind::Bank => false,
-    }
-}
-
 /// An anomaly of the input that affects how the verdict is to be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Warning {
@@ -333,7 +268,7 @@ impl WarningKind {
 }
 
 /// A part of the input that the importer could not compare with anything, and that may hide a
-/// violation. Each doubt has a [`Warning`] with the same sentence.
+/// violation. Each doubt has a [`Warning`] too.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Doubt {
     pub(crate) reason: String,
@@ -393,7 +328,15 @@ pub struct History {
     pub watches: Vec<etcd::WatchStream>,
     /// The entries of the input that are no operations.
     pub skipped: Skipped,
+    /// The sum of a bank's balances, if the user has declared it. A history does not record it.
+    pub total: Option<i64>,
     pub(crate) doubts: Vec<Doubt>,
+    pub(crate) workload: Workload,
+    /// The invocation times of the reads that the input marks as final, ascending. A test makes
+    /// such reads at its end, when the store should have converged.
+    pub(crate) final_reads: Vec<Time>,
+    /// Whether the importer has assumed `initial`, because nobody declared it.
+    pub(crate) is_initial_assumed: bool,
 }
 
 impl History {
@@ -432,8 +375,85 @@ impl History {
             warnings: Vec::new(),
             watches: Vec::new(),
             skipped: Skipped::default(),
+            total: None,
             doubts: Vec::new(),
+            workload: Workload::Model,
+            final_reads: Vec::new(),
+            is_initial_assumed: false,
         }
+    }
+
+    /// Whether the model describes the operations. It does not for a log or an echo service, whose
+    /// only level is linearizability.
+    pub fn has_model(&self) -> bool {
+        !matches!(self.workload, Workload::Echo | Workload::Log(_))
+    }
+
+    /// Asks for the isolation levels too, with each read or write as a transaction of one access.
+    /// It has no effect unless the history consists of reads and writes of registers, because only
+    /// those calls correspond to one access each.
+    pub fn judge_as_transactions(&mut self) {
+        let is_on_registers = self.has_model() && self.model == ModelKind::Register;
+        let mut calls = self.operations.iter().map(|operation| &operation.call);
+        if is_on_registers && calls.all(|call| matches!(call, Call::Read | Call::Write(_))) {
+            self.workload = Workload::SingleAccess;
+        }
+    }
+
+    /// Describes the objects that the operations were taken to be about: "a set, one for each key".
+    /// A report must state that, because another interpretation may have another verdict.
+    pub fn read_as(&self) -> String {
+        // In most models, each key is an object of its own. The arms that `return` are the models whose
+        // operations span keys: all keys form one object, so "one for each key" would be wrong.
+        let object = match self.model {
+            _ if let Workload::UniqueIds = self.workload => {
+                return "a generator of unique IDs".into();
+            }
+            _ if let Workload::Echo = self.workload => return "an echo service".into(),
+            _ if let Workload::Log(_) = self.workload => {
+                return "a Kafka-style log, one for each key".into();
+            }
+            ModelKind::Register => "a register",
+            ModelKind::Versioned => "a register whose values come with their version",
+            ModelKind::KeyValue => "a text that is put and appended to",
+            ModelKind::Etcd => return "etcd's store".into(),
+            ModelKind::Set => "a set",
+            ModelKind::Counter => "a counter",
+            ModelKind::Queue => "a first-in-first-out queue",
+            ModelKind::Bag => "a queue without order",
+            ModelKind::Stack => "a stack",
+            ModelKind::PriorityQueue => "a priority queue, the least first",
+            ModelKind::Mutex => "a lock",
+            ModelKind::ListAppend => return "transactions on lists that are appended to".into(),
+            ModelKind::TxnRegister => return "transactions on registers".into(),
+            ModelKind::Bank => return "a bank, with transfers between its accounts".into(),
+        };
+        if self.is_single_object() { object.into() } else { format!("{object}, one for each key") }
+    }
+
+    /// Whether the input named no keys, so that messages should name none either. Importers put the
+    /// operations of such an input on one key called "register".
+    pub(crate) fn is_single_object(&self) -> bool {
+        match self.keys.len() {
+            // The history has no operations.
+            0 => true,
+            1 => matches!(self.keys.get(0), Datum::Text(name) if &**name == "register"),
+            _ => false,
+        }
+    }
+
+    /// The initial value of the registers, if nobody declared one and so it was assumed. A report
+    /// shows it, because a wrong assumption can change the verdict.
+    pub fn assumed_initial(&self) -> Option<&Datum> {
+        // Only for registers does the importer guess, between nil and 0.
+        let has_registers =
+            self.has_model() && matches!(self.model, ModelKind::Register | ModelKind::TxnRegister);
+        (has_registers && self.is_initial_assumed).then(|| self.value(self.initial))
+    }
+
+    /// How many operations got no answer, so that it is not known whether they took effect.
+    pub fn unanswered(&self) -> usize {
+        self.operations.iter().filter(|operation| operation.is_unknown()).count()
     }
 
     /// The name that the input gave to an interned key.
@@ -470,7 +490,11 @@ impl History {
             warnings: Vec::new(),
             watches: Vec::new(),
             skipped: Skipped::default(),
+            total: None,
             doubts: Vec::new(),
+            workload: Workload::Model,
+            final_reads: Vec::new(),
+            is_initial_assumed: false,
         }
     }
 

@@ -5,22 +5,17 @@
 //! `line` of the input.
 //!
 //! The structs in this file are the schema. Scripts depend on the names and the order of their
-//! fields. So the fields that an [`Assessment`] adds follow those of the report, and its entries in
-//! `levels` follow the report's entries.
+//! fields.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::assessment::{Assessment, Requirement};
 use crate::explain;
-use crate::guarantees::GuaranteeFinding;
-use crate::history::{Datum, History, Skipped, Warning};
-use crate::reading;
-use crate::transactions::{Anomaly, is_transactional};
-use crate::verdict::{Edge, Evidence, Finding, KeyReport, Level, Report, Staleness, Verdict};
-use crate::watch::WatchFinding;
+use crate::history::{Datum, History, Skipped, Warning, is_transactional};
+use crate::transactions::Anomaly;
+use crate::verdict::{Edge, Evidence, Finding, KeyReport, Property, Report, Staleness, Verdict};
 
 /// How many operations of a piece of evidence are listed; the rest is counted.
 const EVIDENCE_LISTED_MAX: usize = 100;
@@ -46,13 +41,13 @@ impl Truth {
     }
 
     /// The verdict on a level among `findings`. A level without a finding is unknown.
-    fn of_level(findings: &[Finding], level: Level) -> Truth {
-        let finding = findings.iter().find(|finding| finding.level == level);
+    fn of_level(findings: &[Finding], level: Property) -> Truth {
+        let finding = findings.iter().find(|finding| finding.property == level);
         Truth::new(finding.and_then(|finding| finding.verdict.decided()))
     }
 }
 
-/// The top-level object for a [`Report`].
+/// The fields of the levels, with which a line begins.
 #[derive(Serialize)]
 struct ReportObject<'a> {
     name: &'a str,
@@ -101,9 +96,9 @@ struct ReportObject<'a> {
     unanswered: usize,
 }
 
-/// A report with the additions of an assessment.
+/// The top-level object.
 #[derive(Serialize)]
-struct AssessmentObject<'a> {
+struct LineObject<'a> {
     #[serde(flatten)]
     report: ReportObject<'a>,
     /// The isolation levels, if each read or write of a register was also judged as a transaction
@@ -204,7 +199,7 @@ struct KeyObject {
 
 #[derive(Serialize)]
 struct WatchObject<'a> {
-    guarantee: &'static str,
+    guarantee: String,
     holds: Truth,
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<&'a str>,
@@ -232,41 +227,18 @@ struct WarningObject<'a> {
 
 /// The report as one line of JSON, without a line break at its end.
 pub fn line(history: &History, report: &Report) -> String {
-    to_line(&report_object(history, report))
-}
-
-/// The assessment as one line of JSON: the fields of [`line()`], followed by its own.
-pub fn assessment_line(assessment: &Assessment<'_>) -> String {
-    let Assessment { recording, report, isolation, guarantees } = assessment;
-    let history = &recording.history;
-    let mut report = report_object(history, report);
-    // Some workloads are stored in the history as another kind of object: a Kafka-style log, for
-    // example, as transactions on lists. Only the recording, which is the history together with
-    // what else the input said, knows the real kind.
-    report.read_as = recording.read_as();
-    // Such a log has no model, and isolation levels do not apply to it, although `report_object`
-    // took it for transactions.
-    if !recording.has_model() {
-        report.transactions = None;
-    }
-    for finding in isolation {
-        report.levels.push(level_object(history, finding));
-    }
-    let mut guarantee_verdicts = BTreeMap::new();
-    for finding in guarantees {
-        report.levels.push(guarantee_object(history, finding));
-        guarantee_verdicts.insert(finding.guarantee.name(), Truth::of(&finding.verdict));
-    }
-    // The findings on single accesses are in two lists: linearizability is in the report, and the
-    // isolation levels are in `isolation`. `Truth::of_level` searches only one list, while
-    // `Assessment::decided` searches both. It also leaves a level unknown if the history shows too
-    // little to confirm it, for example because no read succeeded.
-    let holds = |level| Truth::new(assessment.decided(Requirement::Level(level)));
-    to_line(&AssessmentObject {
-        report,
-        single_access: if isolation.is_empty() { None } else { Some(transaction_levels(holds)) },
-        guarantees: guarantee_verdicts,
-        assumed_initial: recording.assumed_initial().map(number_or_null),
+    let mut ladder = report_object(history, report);
+    let further = report.isolation.iter().chain(&report.guarantees);
+    ladder.levels.extend(further.map(|finding| level_object(history, finding)));
+    // The findings on single accesses are in two lists: linearizability is among the levels, and the
+    // isolation levels are in `isolation`. `Report::decided` searches both.
+    let holds = |level| Truth::new(report.decided(level));
+    let by_name = |finding: &Finding| (finding.property.name(), Truth::of(&finding.verdict));
+    to_line(&LineObject {
+        report: ladder,
+        single_access: (!report.isolation.is_empty()).then(|| transaction_levels(holds)),
+        guarantees: report.guarantees.iter().map(by_name).collect(),
+        assumed_initial: history.assumed_initial().map(number_or_null),
         skipped: history.skipped,
     })
 }
@@ -284,93 +256,81 @@ fn number_or_null(datum: &Datum) -> serde_json::Value {
     }
 }
 
-fn transaction_levels(holds: impl Fn(Level) -> Truth) -> TransactionLevels {
+fn transaction_levels(holds: impl Fn(Property) -> Truth) -> TransactionLevels {
     TransactionLevels {
-        strict_serializable: holds(Level::Linearizable),
-        serializable: holds(Level::Serializable),
-        snapshot_isolation: holds(Level::SnapshotIsolation),
-        repeatable_read: holds(Level::RepeatableRead),
-        causal: holds(Level::Causal),
-        read_atomic: holds(Level::ReadAtomic),
-        read_committed: holds(Level::ReadCommitted),
+        strict_serializable: holds(Property::Linearizable),
+        serializable: holds(Property::Serializable),
+        snapshot_isolation: holds(Property::SnapshotIsolation),
+        repeatable_read: holds(Property::RepeatableRead),
+        causal: holds(Property::Causal),
+        read_atomic: holds(Property::ReadAtomic),
+        read_committed: holds(Property::ReadCommitted),
     }
 }
 
 fn report_object<'a>(history: &History, report: &'a Report) -> ReportObject<'a> {
     let holds = |level| Truth::of_level(&report.findings, level);
-    let transactions =
-        if is_transactional(history.model) { Some(transaction_levels(holds)) } else { None };
+    // A Kafka-style log is only stored as transactions, and has no isolation levels.
+    let has_transactions = is_transactional(history.model) && history.has_model();
+    let transactions = has_transactions.then(|| transaction_levels(holds));
     ReportObject {
         name: &report.name,
         format: report.format,
         model: report.model,
         operations: report.operations,
         processes: history.processes.len(),
-        linearizable: holds(Level::Linearizable),
-        sequential: holds(Level::Sequential),
-        ccv: holds(Level::CausalConvergence),
-        cm: holds(Level::CausalMemory),
-        cc: holds(Level::Causal),
-        pram: holds(Level::Pram),
-        read_your_writes: holds(Level::ReadYourWrites),
-        monotonic_reads: holds(Level::MonotonicReads),
-        monotonic_writes: holds(Level::MonotonicWrites),
-        writes_follow_reads: holds(Level::WritesFollowReads),
-        eventual: holds(Level::Eventual),
+        linearizable: holds(Property::Linearizable),
+        sequential: holds(Property::Sequential),
+        ccv: holds(Property::CausalConvergence),
+        cm: holds(Property::CausalMemory),
+        cc: holds(Property::Causal),
+        pram: holds(Property::Pram),
+        read_your_writes: holds(Property::ReadYourWrites),
+        monotonic_reads: holds(Property::MonotonicReads),
+        monotonic_writes: holds(Property::MonotonicWrites),
+        writes_follow_reads: holds(Property::WritesFollowReads),
+        eventual: holds(Property::Eventual),
         transactions,
         strongest: name_or_none(report.strongest()),
-        strongest_all: report.maximal().into_iter().map(Level::name).collect(),
-        algorithm: report.finding(Level::Linearizable).map_or("none", |finding| &finding.algorithm),
+        strongest_all: report.maximal().into_iter().map(Property::name).collect(),
+        algorithm: report
+            .finding(Property::Linearizable)
+            .map_or("none", |finding| &finding.algorithm),
         time_ms: milliseconds(report.elapsed),
         levels: report.findings.iter().map(|finding| level_object(history, finding)).collect(),
         keys: report.keys.iter().map(|key| key_object(history, key)).collect(),
         watch: report.watch.iter().map(watch_object).collect(),
         staleness: report.staleness.as_ref().map(staleness_object),
         warnings: report.warnings.iter().map(warning_object).collect(),
-        read_as: reading::read_as(history),
-        unanswered: reading::unanswered(history),
+        read_as: history.read_as(),
+        unanswered: history.unanswered(),
     }
 }
 
-fn name_or_none(level: Option<Level>) -> &'static str {
-    level.map_or("none", Level::name)
+fn name_or_none(level: Option<Property>) -> &'static str {
+    level.map_or("none", Property::name)
 }
 
 fn milliseconds(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1e3
 }
 
+/// The entry of `levels` for a level or a guarantee.
 fn level_object<'a>(history: &History, finding: &'a Finding) -> LevelObject<'a> {
-    let name = finding.level.name();
-    verdict_object(history, name, &finding.verdict, &finding.algorithm, finding.elapsed)
-}
-
-fn guarantee_object<'a>(history: &History, finding: &'a GuaranteeFinding) -> LevelObject<'a> {
-    let name = finding.guarantee.name();
-    verdict_object(history, name, &finding.verdict, finding.algorithm, finding.elapsed)
-}
-
-/// The entry of `levels` for the level or guarantee called `name`.
-fn verdict_object<'a>(
-    history: &History,
-    name: &'static str,
-    verdict: &'a Verdict,
-    algorithm: &'a str,
-    elapsed: Duration,
-) -> LevelObject<'a> {
+    let Finding { property, verdict, algorithm, elapsed } = finding;
     let mut object = LevelObject {
-        level: name,
+        level: property.name(),
         holds: Truth::of(verdict),
         algorithm,
-        time_ms: milliseconds(elapsed),
+        time_ms: milliseconds(*elapsed),
         evidence: None,
         unknown: None,
     };
     match verdict {
         Verdict::Holds(_) => {}
         Verdict::Violated(evidence) => {
-            // The name of a guarantee is no level's name, so it gives `None`.
-            object.evidence = Some(evidence_object(history, Level::by_name(name), evidence));
+            let level = property.is_level().then_some(*property);
+            object.evidence = Some(evidence_object(history, level, evidence));
         }
         Verdict::Unknown(why) => {
             object.unknown =
@@ -383,7 +343,7 @@ fn verdict_object<'a>(
 /// `level` is the violated level, or `None` for the evidence against a guarantee.
 fn evidence_object<'a>(
     history: &History,
-    level: Option<Level>,
+    level: Option<Property>,
     evidence: &'a Evidence,
 ) -> EvidenceObject<'a> {
     let sentence = match level {
@@ -422,16 +382,20 @@ fn key_object(history: &History, report: &KeyReport) -> KeyObject {
         key: history.key(report.key).to_string(),
         operations: report.operations,
         strongest: name_or_none(report.strongest()),
-        linearizable: Truth::of_level(&report.findings, Level::Linearizable),
+        linearizable: Truth::of_level(&report.findings, Property::Linearizable),
     }
 }
 
-fn watch_object(finding: &WatchFinding) -> WatchObject<'_> {
+fn watch_object(finding: &Finding) -> WatchObject<'_> {
     let reason = match &finding.verdict {
         Verdict::Violated(evidence) => Some(&*evidence.reason),
         _ => None,
     };
-    WatchObject { guarantee: finding.guarantee, holds: Truth::of(&finding.verdict), reason }
+    WatchObject {
+        guarantee: finding.property.name().replace('_', "-"),
+        holds: Truth::of(&finding.verdict),
+        reason,
+    }
 }
 
 fn warning_object(warning: &Warning) -> WarningObject<'_> {

@@ -7,43 +7,41 @@
 //! unknown, with the reason. The checker never guesses. A *model* gives the legal replies of a kind
 //! of object, such as a register or a queue.
 //!
-//! A *finding* is the verdict on one level, and its *evidence* cites the operations that show a
-//! violation. A *workload* is a kind of test, such as a bank, and may have *guarantees* of its own,
-//! such as a constant total. Its *final reads* follow its last update, to see whether the store has
-//! converged.
+//! A *workload* is a kind of test, such as a bank, and may have *guarantees* of its own, such as a
+//! constant total. Levels and guarantees are the *properties* of a history. A *finding* is the
+//! verdict on one property, and its *evidence* cites the operations that show a violation. A
+//! workload's *final reads* follow its last update, to see whether the store has converged.
 //!
 //! Each term is defined once. [`history`] has those of operations, [`etcd`] those of etcd's store,
 //! and each other module its own, for its submodules too.
 //!
-//! # How a history passes through the crate
-//!
-//! To learn the crate, read [`history`], [`verdict`] and [`ladder`] first, in this order.
+//! # The interface
 //!
 //! 1. **Input.** [`formats`] parses the files of Jepsen and other tools that test stores.
-//!    [`builder`] turns their events, or yours, into a [`history`]. The requests of etcd have their
-//!    types in [`etcd`]. [`reading`] says in words how the input was interpreted.
-//! 2. **Choice of checks.** There are four entry points. Each takes a [`budget`] of steps, memory
-//!    and time, because some checks are searches that may take exponential time.
-//!    - [`ladder::check`] judges every level, from strong to weak.
-//!    - [`assessment`] adds the [`guarantees`] of a workload, such as a bank's constant total.
-//!    - [`ruling`] judges a single level or guarantee. Elle, Jepsen's checker of transactions, has
-//!      further levels; [`bracket`] derives their verdicts from those of the levels here.
-//!    - [`custom`] judges linearizability against a model that you write.
-//! 3. **Checks.** Each module in the table below describes its algorithms and their sources.
-//! 4. **Output.** The results are the types of [`verdict`]. [`explain`] puts them into words,
+//!    [`builder`] turns their events, or yours, into a [`history`].
+//! 2. **Check.** [`check`](check()) judges the properties that are [`Wanted`], within a [`budget`] of
+//!    steps, memory and time. Elle, Jepsen's checker of transactions, has further levels, which
+//!    [`bracket`] derives from those here. [`custom`] judges linearizability against a [`model`]
+//!    that you write.
+//! 3. **Output.** The results are the types of [`verdict`]. [`explain`] puts them into words,
 //!    [`json`] into JSON, and [`html`] on a page.
+//!
+//! # The algorithms
+//!
+//! They are private. Each module describes its algorithms and their sources.
 //!
 //! | module | judges | relies on |
 //! |---|---|---|
-//! | [`linearizable`] | linearizability | [`model`]: the legal replies of each kind of object |
-//! | [`sequential`] | sequential consistency | [`reads_from`]: the write that each read saw |
-//! | [`causal`] | the causal levels, PRAM and the session guarantees | [`reads_from`] |
-//! | [`eventual`] | convergence, and the staleness of reads | the last reads of each process |
-//! | [`transactions`] | isolation levels | the dependencies between transactions |
-//! | [`watch`] | etcd's guarantees for watches and leases | recorded watch streams |
+//! | `linearizable` | linearizability | `model`: the legal replies of each kind of object |
+//! | `sequential` | sequential consistency | `reads_from`: the write that each read saw |
+//! | `causal` | the causal levels, PRAM and the session guarantees | `reads_from` |
+//! | `eventual` | convergence, and the staleness of reads | the last reads of each process |
+//! | `transactions`, `bank` | isolation levels | the dependencies between transactions |
+//! | `guarantees` | the invariants of banks, logs, IDs and echoes | the replies alone |
+//! | `watch` | etcd's guarantees for watches and leases | recorded watch streams |
 //!
 //! The levels below linearizability are defined for plain registers, which hold one value each. So
-//! [`registers`] first converts a history of etcd, or of registers whose replies contain versions,
+//! `registers` first converts a history of etcd, or of registers whose replies contain versions,
 //! to one plain register for each key.
 //!
 //! The checker of a level keeps no state between histories, never panics, and names its algorithm.
@@ -53,44 +51,64 @@
 //! # How the checks are tested
 //!
 //! The test `definitions` compares every model and level with a brute force, on small random
-//! histories in each format. For the causal levels that is [`brute`]. [`generate`] makes more
-//! histories of registers, and [`workload`] large ones of a known level, with planted violations.
+//! histories in each format. `tests/check/referees` has the brute force for the causal levels, and
+//! generators of small histories and of large ones with planted violations.
 #![doc = include_str!("../README.md")]
 
-pub mod assessment;
-pub mod bracket;
-pub mod brute;
+// No module imports from one in a later group, and imports form no cycle. The test `layers` has
+// their order.
+
+// The data.
 pub mod budget;
 pub mod builder;
-pub mod causal;
+pub mod etcd;
+pub mod history;
+mod interned;
+mod lookalikes;
+mod model_kind;
+mod names;
+mod property;
+mod sort;
+pub mod verdict;
+mod workload;
+
+// Words and tools for evidence.
+mod describe;
+mod evidence;
+mod reduce;
+
+// The algorithms.
+mod bank;
+mod causal;
 mod containers;
 mod convergence;
-pub mod custom;
 mod doubts;
-pub mod etcd;
-pub mod eventual;
-mod evidence;
+mod eventual;
+mod guarantees;
+mod linearizable;
+pub mod model;
+mod reads_from;
+mod registers;
+mod sequential;
+mod transactions;
+mod watch;
+
+// Explanations, and the entry points.
+pub mod bracket;
+mod check;
+pub mod custom;
 pub mod explain;
 pub mod formats;
-pub mod generate;
-pub mod guarantees;
-pub mod history;
 pub mod html;
-mod interned;
 pub mod json;
-pub mod ladder;
-pub mod linearizable;
-mod lookalikes;
-pub mod model;
-mod names;
-pub mod reading;
-pub mod reads_from;
-mod recording;
-pub mod registers;
-pub mod ruling;
-pub mod sequential;
-mod sort;
-pub mod transactions;
-pub mod verdict;
-pub mod watch;
-pub mod workload;
+
+pub use check::{Wanted, check};
+
+// The referees belong to the tests, and use only the public interface, under the crate's name.
+#[cfg(test)]
+extern crate self as synod_check;
+#[cfg(test)]
+#[path = "../tests/check/referees/mod.rs"]
+mod referees;
+#[cfg(test)]
+mod tests;

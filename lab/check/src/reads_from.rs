@@ -34,11 +34,11 @@ use hashbrown::{HashMap, HashSet};
 use crate::history::{Call, Datum, History, Key, ModelKind, Operation, Outcome, Reply, Value};
 
 /// An operation of a [`ReadsFrom`]: `0..len()`, session by session, in program order.
-pub type Op = u32;
+pub(crate) type Op = u32;
 
 /// The largest number of operations: three numbers at the top are taken. They encode the sources
 /// that are not writes.
-pub const OPERATIONS_MAX: usize = u32::MAX as usize - 3;
+pub(crate) const OPERATIONS_MAX: usize = u32::MAX as usize - 3;
 
 // A `Source` is stored in four bytes: as one of these numbers, or else as the `Op` of the write.
 const NO_READ: u32 = u32::MAX;
@@ -47,7 +47,7 @@ const THIN_AIR: u32 = u32::MAX - 2;
 
 /// The write that an operation's read part saw.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
+pub(crate) enum Source {
     /// The operation does not read.
     Nothing,
     /// The value that was there before any write.
@@ -61,7 +61,7 @@ pub enum Source {
 /// Why the reads-from relation of a history cannot be determined. Positions are those of the
 /// history's operations.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Undecidable {
+pub(crate) enum Undecidable {
     /// A read returned a value that more than one write wrote.
     Ambiguous {
         /// The position of the read.
@@ -82,7 +82,7 @@ pub enum Undecidable {
 
 impl Undecidable {
     /// The reason as one sentence, which names operations by their IDs.
-    pub fn words(&self, history: &History) -> String {
+    pub(crate) fn words(&self, history: &History) -> String {
         let id = |position: u32| history.operations[position as usize].id;
         match *self {
             Undecidable::Ambiguous { read, one, other } => {
@@ -115,7 +115,7 @@ impl Undecidable {
 /// Invariants: `session_starts` ascends and covers all operations; the source of every read is a
 /// write of the same key.
 #[derive(Clone, Debug, Default)]
-pub struct ReadsFrom {
+pub(crate) struct ReadsFrom {
     /// The first operation of each session, followed by the number of all operations.
     session_starts: Vec<Op>,
     /// The session of each operation. Like the next four arrays, it is indexed by [`Op`].
@@ -136,17 +136,7 @@ pub struct ReadsFrom {
 
 impl ReadsFrom {
     /// The reads-from relation of a register or key-value history.
-    ///
-    /// ```
-    /// use synod_check::reads_from::{ReadsFrom, Source};
-    /// use synod_check::generate::Script;
-    ///
-    /// let script = Script::new().write("p", "x", 1).read("q", "x", 1).read("q", "y", 0);
-    /// let reads_from = ReadsFrom::of(&script.history()).unwrap();
-    /// assert_eq!(reads_from.source(1), Source::Write(0));
-    /// assert_eq!(reads_from.source(2), Source::Initial);
-    /// ```
-    pub fn of(history: &History) -> Result<ReadsFrom, Undecidable> {
+    pub(crate) fn of(history: &History) -> Result<ReadsFrom, Undecidable> {
         if history.operations.len() > OPERATIONS_MAX {
             return Err(Undecidable::TooLong);
         }
@@ -157,49 +147,44 @@ impl ReadsFrom {
     }
 
     /// The number of operations, without those that were dropped.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.session.len()
-    }
-
-    /// Whether no operation was kept.
-    pub fn is_empty(&self) -> bool {
-        self.session.is_empty()
     }
 
     /// The number of sessions: one for each process that has operations, and one for each write of
     /// unknown outcome that was read and is not the last operation of its process.
-    pub fn sessions(&self) -> usize {
+    pub(crate) fn sessions(&self) -> usize {
         // The last entry starts no session. A default value has no entries at all.
         self.session_starts.len().saturating_sub(1)
     }
 
     /// The number of keys in the history. Every [`ReadsFrom::key`] is below it.
-    pub fn keys(&self) -> usize {
+    pub(crate) fn keys(&self) -> usize {
         self.key_count
     }
 
     /// The operations of a session, in program order.
-    pub fn session(&self, session: usize) -> std::ops::Range<Op> {
+    pub(crate) fn session(&self, session: usize) -> std::ops::Range<Op> {
         self.session_starts[session]..self.session_starts[session + 1]
     }
 
     /// The session of an operation. It need not be the number of its process in the history.
-    pub fn session_of(&self, op: Op) -> usize {
+    pub(crate) fn session_of(&self, op: Op) -> usize {
         self.session[op as usize] as usize
     }
 
     /// How many operations of its session come before this one.
-    pub fn position(&self, op: Op) -> u32 {
+    pub(crate) fn position(&self, op: Op) -> u32 {
         op - self.session_starts[self.session_of(op)]
     }
 
     /// The operation before this one in its session; `None` for the first.
-    pub fn previous(&self, op: Op) -> Option<Op> {
+    pub(crate) fn previous(&self, op: Op) -> Option<Op> {
         if self.position(op) > 0 { Some(op - 1) } else { None }
     }
 
     /// The operation after this one in its session; `None` for the last.
-    pub fn next(&self, op: Op) -> Option<Op> {
+    pub(crate) fn next(&self, op: Op) -> Option<Op> {
         let next = op + 1;
         let is_in_same_session =
             (next as usize) < self.len() && self.session_of(next) == self.session_of(op);
@@ -207,12 +192,12 @@ impl ReadsFrom {
     }
 
     /// The number that the history has for an operation's key.
-    pub fn key(&self, op: Op) -> u32 {
+    pub(crate) fn key(&self, op: Op) -> u32 {
         self.key[op as usize]
     }
 
     /// What an operation's read part saw.
-    pub fn source(&self, op: Op) -> Source {
+    pub(crate) fn source(&self, op: Op) -> Source {
         match self.source[op as usize] {
             NO_READ => Source::Nothing,
             INITIAL => Source::Initial,
@@ -222,36 +207,36 @@ impl ReadsFrom {
     }
 
     /// The write that an operation's read part saw, if it was a write.
-    pub fn source_write(&self, op: Op) -> Option<Op> {
+    pub(crate) fn source_write(&self, op: Op) -> Option<Op> {
         let source = self.source[op as usize];
         // `THIN_AIR` is the lowest of the three numbers that are not writes.
         if source < THIN_AIR { Some(source) } else { None }
     }
 
     /// Whether an operation reads (a compare-and-set both reads and writes).
-    pub fn reads(&self, op: Op) -> bool {
+    pub(crate) fn reads(&self, op: Op) -> bool {
         self.source[op as usize] != NO_READ
     }
 
     /// Whether an operation writes.
-    pub fn writes(&self, op: Op) -> bool {
+    pub(crate) fn writes(&self, op: Op) -> bool {
         self.writes[op as usize]
     }
 
     /// The operation's position in the history.
-    pub fn origin(&self, op: Op) -> u32 {
+    pub(crate) fn origin(&self, op: Op) -> u32 {
         self.origin[op as usize]
     }
 
     /// The first read of a value that was never written.
-    pub fn thin_air(&self) -> Option<Op> {
+    pub(crate) fn thin_air(&self) -> Option<Op> {
         self.source.iter().position(|&source| source == THIN_AIR).map(|op| op as Op)
     }
 
     /// The number of compare-and-sets whose comparison was false. They constrain the register's
     /// value but are not represented, so unless this is 0, the absence of a violation proves
     /// nothing.
-    pub fn left_out(&self) -> usize {
+    pub(crate) fn left_out(&self) -> usize {
         self.left_out
     }
 
@@ -262,7 +247,7 @@ impl ReadsFrom {
     }
 
     /// All operations, session by session.
-    pub fn ops(&self) -> std::ops::Range<Op> {
+    pub(crate) fn ops(&self) -> std::ops::Range<Op> {
         0..self.len() as Op
     }
 
@@ -274,7 +259,7 @@ impl ReadsFrom {
     /// Operation `i` of the copy is the `i`-th kept one; its origin still points into the history.
     /// A level that holds for the copy need not hold for the original, although the copy's
     /// `left_out` is 0.
-    pub fn restricted(&self, keep: &[Op]) -> ReadsFrom {
+    pub(crate) fn restricted(&self, keep: &[Op]) -> ReadsFrom {
         let kept = self.closed(keep);
         let renumbered: HashMap<Op, Op, foldhash::fast::FixedState> =
             kept.iter().enumerate().map(|(new, &old)| (old, new as Op)).collect();
@@ -299,7 +284,7 @@ impl ReadsFrom {
 
     /// The operations of `keep`, in their order, without the reads whose source is missing. Such a
     /// read would look like one of a value that was never written.
-    pub fn closed(&self, keep: &[Op]) -> Vec<Op> {
+    pub(crate) fn closed(&self, keep: &[Op]) -> Vec<Op> {
         let mut kept: Vec<Op> = keep.to_vec();
         let mut present: HashSet<Op, foldhash::fast::FixedState> = kept.iter().copied().collect();
         // A compare-and-set that is dropped may be the source of another read, so repeat.
@@ -320,7 +305,7 @@ impl ReadsFrom {
 
     /// These operations together with their sources, ascending. A source that is a compare-and-set
     /// has a source of its own, which is added too. So `closed` would drop none of the result.
-    pub fn with_sources(&self, ops: &[Op]) -> Vec<Op> {
+    pub(crate) fn with_sources(&self, ops: &[Op]) -> Vec<Op> {
         let mut all: Vec<Op> = ops.to_vec();
         let mut present: HashSet<Op, foldhash::fast::FixedState> = all.iter().copied().collect();
         // `all` is also the work list: the loop reaches the sources that it appends.

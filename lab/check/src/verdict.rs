@@ -1,8 +1,8 @@
-//! The results of a check: levels, verdicts with their evidence, and the report.
+//! The results of a check: verdicts with their evidence, and the report.
 //!
-//! A level that holds comes with a [`Witness`], a violated one with [`Evidence`], and an unknown
-//! one with the reason ([`Exhausted`]). A [`Finding`] is a level with its verdict, and a [`Report`]
-//! has all findings on one history.
+//! A [`Property`] that holds comes with a [`Witness`], a violated one with [`Evidence`], and an
+//! unknown one with the reason ([`Exhausted`]). A [`Finding`] is a property with its verdict, and a
+//! [`Report`] has the findings on one history.
 //!
 //! The modules `explain` and `html` describe these results for people.
 
@@ -10,222 +10,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub use crate::budget::Limit;
-use crate::history::{Key, ModelKind, Warning, is_transactional};
-
-/// A consistency level. The variants are ordered from strong to weak, so a smaller level is listed
-/// earlier. Not every level implies all later ones: see [`Level::implies`].
-///
-/// [`causal`](crate::causal) defines the causal order.
-///
-/// Transactions are judged by [`Level::TRANSACTIONS`]. Three of those are also levels of single
-/// operations: linearizable, sequential and causal. Of the levels of transactions, only these three
-/// depend on sessions, and only linearizable on real time. This follows Adya, Liskov and O'Neil
-/// (2000), and Elle, which is Jepsen's checker for transactions.
-///
-/// The levels of transactions use Adya's terms, and his names such as PL-2 and PL-3:
-/// - [`transactions`](crate::transactions) defines dependencies and anti-dependencies.
-/// - An *item* is a key. A *predicate* selects items by a condition, as a `WHERE` clause does.
-///   Transactions here name the items that they access, so there are no predicates.
-/// - *G0* is a cycle of overwrites. *G1* is a read of an aborted or intermediate write, or a cycle
-///   of dependencies.
-/// - *G2* is a cycle with an anti-dependency. It is *G2-item* if that is about an item. An example
-///   is *write skew*: two transactions each overwrite an item that only the other has read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Level {
-    /// One order of all operations explains every reply, and respects real time (Herlihy and Wing
-    /// 1990). For transactions this is strict serializability (PL-SS in Elle).
-    Linearizable,
-    /// One order of all operations explains every reply, and respects the order within each process
-    /// (Lamport 1979). For transactions this is Elle's strong session serializability.
-    Sequential,
-    /// Transactions: one order in which each read returns the last write before it (Adya's PL-3: no
-    /// G0, G1 or G2).
-    Serializable,
-    /// Transactions: each reads from a snapshot of committed writes, and if two write the same
-    /// item, one of them sees the other. Equivalently, every cycle of dependencies has two adjacent
-    /// anti-dependencies (Cerone and Gotsman 2016, without sessions).
-    SnapshotIsolation,
-    /// Transactions: no cycle of dependencies and anti-dependencies on items (Adya's PL-2.99: no
-    /// G0, G1 or G2-item). It differs from serializable only in predicates, so here the two always
-    /// have the same verdict. Write skew violates both.
-    RepeatableRead,
-    /// Causal convergence: causal consistency, and all processes put concurrent writes in the same
-    /// order (CCv).
-    CausalConvergence,
-    /// Causal memory: each process can explain everything it read by one order of its own (CM).
-    CausalMemory,
-    /// Weak causal consistency: each read is explained by what causally precedes it (CC).
-    ///
-    /// For transactions it corresponds to CCv: there is one order of all writes, and a read returns
-    /// the last write among those that causally precede it (Cerone et al. 2015 with sessions;
-    /// Biswas and Enea 2019).
-    Causal,
-    /// Transactions: one that sees a write of another sees all of its writes, and gets the same
-    /// value if it reads an item again (Cerone, Bernardi and Gotsman 2015, axioms INT and EXT).
-    ReadAtomic,
-    /// Transactions: what is read was committed and final, and no cycle of reads and overwrites
-    /// forms (Adya's PL-2: no G0 or G1). An item may be read twice with two answers.
-    ReadCommitted,
-    /// Pipelined memory: each process sees the writes of every other process in the order in which
-    /// that process made them.
-    Pram,
-    /// A process sees its own writes.
-    ReadYourWrites,
-    /// A process never sees an older state after a newer one.
-    MonotonicReads,
-    /// The writes of a process take effect everywhere in its order.
-    MonotonicWrites,
-    /// A write that followed a read is ordered after the write that was read.
-    WritesFollowReads,
-    /// Once the writes have stopped, all replicas come to answer alike.
-    Eventual,
-}
-
-impl Level {
-    /// The levels that transactions are judged by, from strong to weak.
-    pub const TRANSACTIONS: [Level; 8] = [
-        Level::Linearizable,
-        Level::Sequential,
-        Level::Serializable,
-        Level::SnapshotIsolation,
-        Level::RepeatableRead,
-        Level::Causal,
-        Level::ReadAtomic,
-        Level::ReadCommitted,
-    ];
-
-    /// All levels of single operations, from strong to weak. It lacks the five levels that apply
-    /// only to transactions.
-    pub const ALL: [Level; 11] = [
-        Level::Linearizable,
-        Level::Sequential,
-        Level::CausalConvergence,
-        Level::CausalMemory,
-        Level::Causal,
-        Level::Pram,
-        Level::ReadYourWrites,
-        Level::MonotonicReads,
-        Level::MonotonicWrites,
-        Level::WritesFollowReads,
-        Level::Eventual,
-    ];
-
-    /// The name in `--json` and `--require`.
-    pub fn name(self) -> &'static str {
-        match self {
-            Level::Linearizable => "linearizable",
-            Level::Sequential => "sequential",
-            Level::Serializable => "serializable",
-            Level::SnapshotIsolation => "snapshot_isolation",
-            Level::RepeatableRead => "repeatable_read",
-            Level::CausalConvergence => "ccv",
-            Level::CausalMemory => "cm",
-            Level::Causal => "cc",
-            Level::ReadAtomic => "read_atomic",
-            Level::ReadCommitted => "read_committed",
-            Level::Pram => "pram",
-            Level::ReadYourWrites => "read_your_writes",
-            Level::MonotonicReads => "monotonic_reads",
-            Level::MonotonicWrites => "monotonic_writes",
-            Level::WritesFollowReads => "writes_follow_reads",
-            Level::Eventual => "eventual",
-        }
-    }
-
-    /// The level with this name, or with a common alias such as "causal" or "strict_serializable".
-    /// Case does not matter, and dashes, spaces and underscores are alike.
-    pub fn by_name(name: &str) -> Option<Level> {
-        let name = name.to_ascii_lowercase().replace(['-', ' '], "_");
-        match name.as_str() {
-            "strict_serializable" | "strictly_serializable" | "strict_serializability" => {
-                Some(Level::Linearizable)
-            }
-            "strong_session_serializable" => Some(Level::Sequential),
-            "serializability" => Some(Level::Serializable),
-            "causal" | "causal_cc" => Some(Level::Causal),
-            "causal_cm" => Some(Level::CausalMemory),
-            "causal_ccv" => Some(Level::CausalConvergence),
-            _ => {
-                Level::ALL.into_iter().chain(Level::TRANSACTIONS).find(|level| level.name() == name)
-            }
-        }
-    }
-
-    /// The level in words, as the table of a report shows it.
-    pub fn title(self) -> &'static str {
-        match self {
-            Level::Linearizable => "linearizable",
-            Level::Sequential => "sequentially consistent",
-            Level::Serializable => "serializable",
-            Level::SnapshotIsolation => "snapshot isolation",
-            Level::RepeatableRead => "repeatable read",
-            Level::CausalConvergence => "causally convergent (CCv)",
-            Level::CausalMemory => "causal memory (CM)",
-            Level::Causal => "weakly causal (CC)",
-            Level::ReadAtomic => "read atomic",
-            Level::ReadCommitted => "read committed",
-            Level::Pram => "pipelined (PRAM)",
-            Level::ReadYourWrites => "read your writes",
-            Level::MonotonicReads => "monotonic reads",
-            Level::MonotonicWrites => "monotonic writes",
-            Level::WritesFollowReads => "writes follow reads",
-            Level::Eventual => "eventually consistent",
-        }
-    }
-
-    /// Like [`Level::title`], but with the usual names for transactions if the model has them. Only
-    /// the three levels that also apply to single operations have a second name.
-    pub fn title_in(self, model: ModelKind) -> &'static str {
-        match self {
-            _ if !is_transactional(model) => self.title(),
-            Level::Linearizable => "linearizable (strict serializable)",
-            Level::Sequential => "strong session serializable",
-            Level::Causal => "causal",
-            _ => self.title(),
-        }
-    }
-
-    /// Whether every history that has this level also has `weaker` (Bouajjani et al. 2017, figure
-    /// 1; Brzezinski et al. 2004). Every level implies itself.
-    pub fn implies(self, weaker: Level) -> bool {
-        use Level::*;
-        if self == weaker {
-            return true;
-        }
-        match self {
-            Linearizable => true,
-            // Eventual is not implied: sequential ignores real time, so a process may read an old
-            // value forever. The same holds for all levels below.
-            Sequential => weaker != Linearizable && weaker != Eventual,
-            // Each process explains its reads by one order that respects causality. That order also
-            // keeps the writes of each process in sequence, which is what PRAM requires.
-            CausalMemory => Causal.implies(weaker) || Pram.implies(weaker),
-            // Unlike CC, it implies monotonic reads: all reads use the same order of concurrent
-            // writes, so a process cannot read a newer write and then an older one.
-            CausalConvergence => weaker == MonotonicReads || Causal.implies(weaker),
-            // It does not imply causal, because its order may ignore the order of a session.
-            Serializable => {
-                matches!(weaker, SnapshotIsolation | RepeatableRead | ReadAtomic | ReadCommitted)
-            }
-            // Neither implies the other. Snapshot isolation allows write skew. Repeatable read, as
-            // it is defined, allows anomalies of predicates, so it does not imply serializable
-            // either, although the two agree on histories without predicates.
-            SnapshotIsolation | RepeatableRead => matches!(weaker, ReadAtomic | ReadCommitted),
-            ReadAtomic => weaker == ReadCommitted,
-            // It does not imply monotonic reads: each read may order concurrent writes differently.
-            // Read atomic and read committed follow from its meaning for transactions.
-            Causal => matches!(
-                weaker,
-                ReadYourWrites | MonotonicWrites | WritesFollowReads | ReadAtomic | ReadCommitted
-            ),
-            // It does not imply writes follow reads: it keeps the order of each writer, but no
-            // order between the writes of different processes.
-            Pram => matches!(weaker, ReadYourWrites | MonotonicReads | MonotonicWrites),
-            ReadCommitted | ReadYourWrites | MonotonicReads | MonotonicWrites
-            | WritesFollowReads | Eventual => false,
-        }
-    }
-}
+use crate::history::{History, Key, ModelKind, Warning};
+pub use crate::property::Property;
 
 /// Whether a history has a level or a guarantee.
 #[derive(Clone, Debug)]
@@ -366,28 +152,18 @@ pub struct Exhausted {
     pub progress: String,
 }
 
-/// The verdict on one level, with the algorithm that found it.
+/// The verdict on one property, with the algorithm that found it.
 #[derive(Clone, Debug)]
 pub struct Finding {
-    /// The level that was judged.
-    pub level: Level,
-    /// Whether the level holds, with the proof.
+    /// The level or guarantee that was judged.
+    pub property: Property,
+    /// Whether it holds, with the proof.
     pub verdict: Verdict,
     /// The name of the algorithm that decided. If the verdict follows from that on another level,
     /// it is a text such as "implied by sequential".
     pub algorithm: String,
     /// How long it took; zero without a clock in the [`Budget`](crate::budget::Budget).
     pub elapsed: Duration,
-}
-
-/// The verdict on one guarantee of watches or leases.
-#[derive(Clone, Debug)]
-pub struct WatchFinding {
-    /// One of [`GUARANTEES`](crate::watch::GUARANTEES), or "lease-timing".
-    pub guarantee: &'static str,
-    /// Whether the guarantee holds. A watch event is not an operation, so the evidence names
-    /// streams and revisions in its reason.
-    pub verdict: Verdict,
 }
 
 /// The findings on the operations of one key, judged as a history of their own.
@@ -403,13 +179,14 @@ pub struct KeyReport {
 
 impl KeyReport {
     /// The strongest level that holds for this key.
-    pub fn strongest(&self) -> Option<Level> {
+    pub fn strongest(&self) -> Option<Property> {
         strongest(&self.findings)
     }
 }
 
 /// All results for one history.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Report {
     /// The history's name.
     pub name: String,
@@ -419,26 +196,42 @@ pub struct Report {
     pub model: &'static str,
     /// The number of operations in the history, including failed and unanswered ones.
     pub operations: usize,
-    /// One finding for each level, from strong to weak.
+    /// The findings on the levels, from strong to weak.
     pub findings: Vec<Finding>,
+    /// The findings on the isolation levels, if each transaction has one access; otherwise empty.
+    /// `findings` lacks them, because it judges such transactions as operations on registers.
+    pub isolation: Vec<Finding>,
+    /// The findings on the guarantees that apply to the workload.
+    pub guarantees: Vec<Finding>,
     /// The findings on at most [`KEYS_LISTED_MAX`] keys, the worst first. It is empty if the keys
     /// cannot be judged separately, or there is only one.
     pub keys: Vec<KeyReport>,
     /// The watch and lease guarantees, where streams were recorded.
-    pub watch: Vec<WatchFinding>,
+    pub watch: Vec<Finding>,
     /// The staleness of reads, if it can be determined.
     pub staleness: Option<Staleness>,
     /// Anomalies of the input, which may affect how the verdicts are to be read.
     pub warnings: Vec<Warning>,
     /// The duration of the whole check; zero if the budget has no clock.
     pub elapsed: Duration,
+    /// The history's model; `None` for a workload without one.
+    pub(crate) model_kind: Option<ModelKind>,
+    /// Why the history cannot confirm some properties, although they have no violation.
+    pub(crate) caveats: Vec<Caveat>,
+}
+
+/// A reason why a history shows too little, such as "none of the 5 reads succeeded".
+#[derive(Clone, Debug)]
+pub(crate) struct Caveat {
+    pub(crate) reason: String,
+    pub(crate) applies_to: fn(Property) -> bool,
 }
 
 /// How many keys a report lists; the rest are judged, but only the worst are listed.
 pub const KEYS_LISTED_MAX: usize = 100;
 
-/// How outdated the values were that reads returned. [`eventual`](crate::eventual) defines the age
-/// of a read. It is in the history's unit of time.
+/// How outdated the values were that reads returned. The *age* of a stale read is the time
+/// for which its value had been overwritten, in the history's unit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Staleness {
     /// The number of reads whose value may have been current at some moment of the read.
@@ -453,14 +246,66 @@ pub struct Staleness {
 }
 
 impl Report {
-    /// The finding on a level; `None` if the report does not list that level.
-    pub fn finding(&self, level: Level) -> Option<&Finding> {
-        self.findings.iter().find(|finding| finding.level == level)
+    /// A report that has only these findings on levels, and the history's warnings.
+    pub(crate) fn new(history: &History, findings: Vec<Finding>) -> Report {
+        Report {
+            name: history.name.clone(),
+            format: history.format,
+            model: history.model.name(),
+            operations: history.operations.len(),
+            findings,
+            isolation: Vec::new(),
+            guarantees: Vec::new(),
+            keys: Vec::new(),
+            watch: Vec::new(),
+            staleness: None,
+            warnings: history.warnings.clone(),
+            elapsed: Duration::ZERO,
+            model_kind: history.has_model().then_some(history.model),
+            caveats: Vec::new(),
+        }
     }
 
-    /// Whether a level holds, by its own verdict or else by implication from another level's.
-    /// `None` if neither decides it.
-    pub fn decided(&self, level: Level) -> Option<bool> {
+    /// The finding on a property; `None` if the report does not list it. Its verdict is about the
+    /// recorded operations, however little they show. To accept a store, ask [`Report::decided`].
+    pub fn finding(&self, property: Property) -> Option<&Finding> {
+        let lists = [&self.isolation, &self.findings, &self.guarantees, &self.watch];
+        lists.into_iter().flatten().find(|finding| finding.property == property)
+    }
+
+    /// Whether a property holds; `None` if that is unknown, or if it does not apply. A history that
+    /// [shows too little](Report::caveat) can refute a property, but cannot confirm it.
+    pub fn decided(&self, property: Property) -> Option<bool> {
+        let own_verdict = self.finding(property).and_then(|finding| finding.verdict.decided());
+        let decided = match self.model_kind {
+            // Linearizability is the only level of a workload without a model.
+            None => own_verdict,
+            // A linearizable set or counter without a final read may still have lost its last
+            // updates. Implication would turn that unknown verdict into "holds".
+            Some(ModelKind::Set | ModelKind::Counter) if property == Property::Eventual => {
+                own_verdict
+            }
+            Some(_) => self.implied(property),
+        };
+        decided.filter(|holds| !holds || self.caveat(property).is_none())
+    }
+
+    /// Why the history cannot confirm a property even if it has no violation, such as "none of the
+    /// 5 reads succeeded".
+    pub fn caveat(&self, property: Property) -> Option<&str> {
+        let caveat = self.caveats.iter().find(|caveat| (caveat.applies_to)(property))?;
+        Some(&caveat.reason)
+    }
+
+    /// The finding on the final reads of sets or counters; `None` for other models.
+    pub(crate) fn convergence(&self) -> Option<&Finding> {
+        let applies = matches!(self.model_kind, Some(ModelKind::Set | ModelKind::Counter));
+        self.finding(Property::Eventual).filter(|_| applies)
+    }
+
+    /// Whether the operations have a level, by its own verdict or else by implication from another
+    /// level's. `None` if neither decides it.
+    pub(crate) fn implied(&self, level: Property) -> Option<bool> {
         if let Some(finding) = self.finding(level)
             && let Some(holds) = finding.verdict.decided()
         {
@@ -470,36 +315,36 @@ impl Report {
         // violated if a level that it implies is violated.
         for other in &self.findings {
             match other.verdict {
-                Verdict::Holds(_) if other.level.implies(level) => return Some(true),
-                Verdict::Violated(_) if level.implies(other.level) => return Some(false),
+                Verdict::Holds(_) if other.property.implies(level) => return Some(true),
+                Verdict::Violated(_) if level.implies(other.property) => return Some(false),
                 _ => {}
             }
         }
         None
     }
 
-    /// The first level in the order of [`Level`] that holds. Another level that it does not imply
+    /// The first level in the order of [`Property`] that holds. Another level that it does not imply
     /// may hold too: see [`Report::maximal`].
-    pub fn strongest(&self) -> Option<Level> {
+    pub fn strongest(&self) -> Option<Property> {
         strongest(&self.findings)
     }
 
     /// Every level that holds and that no other holding level implies.
-    pub fn maximal(&self) -> Vec<Level> {
-        let holding: Vec<Level> = holding(&self.findings).collect();
+    pub fn maximal(&self) -> Vec<Property> {
+        let holding: Vec<Property> = holding(&self.findings).collect();
         let is_implied =
-            |level: Level| holding.iter().any(|&other| other != level && other.implies(level));
+            |level: Property| holding.iter().any(|&other| other != level && other.implies(level));
         holding.iter().copied().filter(|&level| !is_implied(level)).collect()
     }
 }
 
-fn holding(findings: &[Finding]) -> impl Iterator<Item = Level> + '_ {
+fn holding(findings: &[Finding]) -> impl Iterator<Item = Property> + '_ {
     findings
         .iter()
         .filter(|finding| finding.verdict.decided() == Some(true))
-        .map(|finding| finding.level)
+        .map(|finding| finding.property)
 }
 
-fn strongest(findings: &[Finding]) -> Option<Level> {
+fn strongest(findings: &[Finding]) -> Option<Property> {
     holding(findings).min()
 }

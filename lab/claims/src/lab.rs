@@ -8,8 +8,8 @@ use std::time::Duration;
 use serde::Serialize;
 use synod_check::budget::Budget;
 use synod_check::history::ModelKind;
-use synod_check::ladder;
-use synod_check::verdict::{Level, Report};
+use synod_check::verdict::{Property, Report};
+use synod_check::{Wanted, check};
 use synod_core::{NodeId, Time};
 use synod_store_sim::protocols::Plan;
 use synod_store_sim::store::{Answer, Said};
@@ -232,7 +232,7 @@ impl Agenda {
 #[must_use]
 pub fn judge(name: &str, records: &[Record]) -> Report {
     let history = synod_store_sim::store::history::build(name, records, &[], ModelKind::Register);
-    ladder::check(&history, &Budget { steps_max: 3_000_000, ..Budget::default() })
+    check(&history, Wanted::All, &Budget { steps_max: 3_000_000, ..Budget::default() })
 }
 
 /// The consistency that the checker has found in a history.
@@ -248,26 +248,29 @@ impl Consistency {
     /// Summarizes the checker's report.
     #[must_use]
     pub fn of(report: &Report) -> Consistency {
-        Consistency { in_fact: in_fact(report), linearizable: decided(report, Level::Linearizable) }
+        Consistency {
+            in_fact: in_fact(report),
+            linearizable: decided(report, Property::Linearizable),
+        }
     }
 }
 
 /// Whether a level holds; none when the checker cannot say.
 #[must_use]
-pub fn decided(report: &Report, level: Level) -> Option<bool> {
+pub fn decided(report: &Report, level: Property) -> Option<bool> {
     report.finding(level)?.verdict.decided()
 }
 
 /// Names the strongest level that holds, with "or stronger" if the level above it is undecided.
 fn in_fact(report: &Report) -> String {
     let (name, stronger) = match report.strongest() {
-        Some(Level::Linearizable) => return "linearizable".to_owned(),
-        Some(Level::Sequential) => ("sequential", Level::Linearizable),
-        Some(Level::CausalConvergence | Level::CausalMemory | Level::Causal) => {
-            ("causal", Level::Sequential)
+        Some(Property::Linearizable) => return "linearizable".to_owned(),
+        Some(Property::Sequential) => ("sequential", Property::Linearizable),
+        Some(Property::CausalConvergence | Property::CausalMemory | Property::Causal) => {
+            ("causal", Property::Sequential)
         }
-        Some(level) => (level.title(), Level::Causal),
-        None => ("none", Level::Causal),
+        Some(level) => (level.title(), Property::Causal),
+        None => ("none", Property::Causal),
     };
     if decided(report, stronger).is_some() {
         name.to_owned()
@@ -278,7 +281,7 @@ fn in_fact(report: &Report) -> String {
 
 /// Why a level does not hold, in a sentence; none when it holds or cannot be judged.
 #[must_use]
-pub fn why(report: &Report, level: Level) -> Option<String> {
+pub fn why(report: &Report, level: Property) -> Option<String> {
     match &report.finding(level)?.verdict {
         synod_check::verdict::Verdict::Violated(evidence) => Some(evidence.reason.clone()),
         _ => None,

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
-use synod_check::verdict::Level;
+use synod_check::verdict::Property;
 use synod_core::{NodeId, Rng, Time};
 use synod_store_sim::store::{Answer, Ask, Said};
 use synod_store_sim::store::{Ended, Record};
@@ -303,7 +303,7 @@ pub(crate) fn rows(name: &str, readings: &[Reading], told: &[(usize, Record)]) -
             unanswered: reads.count() - glances.len(),
             staleness: Staleness::of(&writes, &glances),
             consistency: Consistency::of(&report),
-            why: lab::why(&report, Level::Linearizable),
+            why: lab::why(&report, Property::Linearizable),
         }
     };
     readings.iter().enumerate().map(row).collect()

@@ -4,10 +4,9 @@
 //! with a budget small enough for thousands of inputs a second, and printed, so that nothing behind
 //! the importer can be broken by what came through it.
 
-use synod_check::assessment::Assessment;
 use synod_check::budget::Budget;
 use synod_check::formats::{self, Format, Reader};
-use synod_check::json;
+use synod_check::{Wanted, check, json};
 
 use crate::Entry;
 
@@ -42,37 +41,35 @@ pub fn detect(bytes: &[u8]) {
 
 /// An entry point for each format.
 macro_rules! importers {
-    ($($name:ident: $format:ident,)+) => {$(
-        #[doc = concat!("Reads the input as [`Format::", stringify!($format), "`].")]
+    ($($name:ident: $($format:ident)|+,)+) => {$(
+        #[doc = concat!("Reads the input as", $(" [`Format::", stringify!($format), "`]",)+ ".")]
         pub fn $name(bytes: &[u8]) {
-            read(bytes, Some(Format::$format));
+            $(read(bytes, Some(Format::$format));)+
         }
     )+};
 }
 
 importers! {
-    edn: Edn, events: Events, jepsen_log: JepsenLog, synod: Synod, cases: Cases, robustness: Robustness, dbcop: Dbcop,
+    edn: Edn, events: Events, jepsen_log: JepsenLog, synod: Synod, cases: Cases | Textbook,
+    robustness: Robustness, dbcop: Dbcop | Plume,
 }
 
 fn read(bytes: &[u8], format: Option<Format>) {
     let mut reader = Reader::default();
     reader.options.format = format;
     match reader.read_all(bytes, "fuzz") {
-        Ok(recordings) => {
-            for recording in recordings
-                .iter()
-                .filter(|one| one.history.operations.len() <= OPERATIONS_JUDGED_MAX)
+        Ok(histories) => {
+            for history in
+                histories.iter().filter(|one| one.operations.len() <= OPERATIONS_JUDGED_MAX)
             {
                 let budget =
                     Budget { steps_max: STEPS_MAX, memory_max: MEMORY_MAX, ..Budget::default() };
-                assert!(!json::assessment_line(&Assessment::of(recording, &budget)).is_empty());
+                assert!(!json::line(history, &check(history, Wanted::All, &budget)).is_empty());
             }
         }
         Err(error) => {
             // What is missing at the end of an input may be reported on the next line.
-            // Old files end their lines with a return.
-            let lines =
-                bytes.iter().filter(|byte| matches!(byte, b'\n' | b'\r')).count() as u32 + 2;
+            let lines = bytes.iter().filter(|byte| **byte == b'\n').count() as u32 + 2;
             let is_gzip = bytes.starts_with(&[0x1f, 0x8b]);
             assert!(
                 is_gzip || (1..=lines).contains(&error.place.line),

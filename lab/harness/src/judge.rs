@@ -1,7 +1,7 @@
 //! Asks the checker for its verdict on the history of a run.
 //!
 //! The checker's search can take exponential time, so it gets a budget, and the verdict is unknown
-//! if that runs out. The checker's answer, a *ruling*, is then translated for the report and for
+//! if that runs out. The checker's answer is then translated for the report and for
 //! the run's page, `run.html`. A verdict *cites* the operations that prove a violation.
 
 use std::fs::File;
@@ -10,13 +10,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use synod_check::assessment::{Recording, Requirement};
 use synod_check::budget::{Budget, Watcher};
 use synod_check::explain::words;
 use synod_check::formats::Reader;
 use synod_check::history::{AccessKind, Call, History, Operation, Reply};
-use synod_check::html;
-use synod_check::ruling::Ruling;
+use synod_check::verdict::{Evidence, Finding, Property, Verdict};
+use synod_check::{Wanted, check, explain, html};
 use synod_rig::interrupted;
 
 use crate::outcome::{CitedOperation, TrialVerdict, Validity};
@@ -50,27 +49,27 @@ impl Watcher for Clock {
 ///
 /// # Errors
 /// If it cannot be read, or has no operations.
-pub fn read(reader: &Reader, file: &Path) -> anyhow::Result<Recording> {
+pub fn read(reader: &Reader, file: &Path) -> anyhow::Result<History> {
     let context = || format!("cannot read the history {}", file.display());
     let opened = File::open(file).with_context(context)?;
     let input = BufReader::with_capacity(READ_BUFFER_BYTES, opened);
     // Some formats can hold several histories, but a run writes only one. "history" is the name
     // that it gets in the checker.
-    let mut recordings = reader.read_all(input, "history").with_context(context)?;
-    recordings.pop().with_context(context)
+    let mut histories = reader.read_all(input, "history").with_context(context)?;
+    histories.pop().with_context(context)
 }
 
-/// Checks one requirement. The history's times must be nanoseconds since the start of the run.
+/// Checks one property. The history's times must be nanoseconds since the start of the run.
 ///
-/// A requirement is a consistency level, such as linearizability, or a guarantee of a workload,
+/// A property is a consistency level, such as linearizability, or a guarantee of a workload,
 /// such as unique IDs. For a violated level, this writes a drawing of the violation into
 /// `directory`, as `history.html`.
 ///
 /// # Errors
 /// If `history.html` cannot be written.
 pub fn judge(
-    recording: &Recording,
-    requirement: Requirement,
+    history: &History,
+    property: Property,
     directory: &Path,
 ) -> anyhow::Result<TrialVerdict> {
     let clock = Clock(Instant::now());
@@ -80,38 +79,70 @@ pub fn judge(
         watcher: &clock,
         ..Budget::default()
     };
-    let ruling = Ruling::of(recording, requirement, &budget);
-    let history = &recording.history;
-    let validity = match ruling.holds {
-        Some(true) => Validity::Valid,
-        // The word is the class of the failure, as opposed to `crash`, for example.
-        Some(false) => Validity::Invalid("consistency"),
-        None => Validity::Unknown,
+    let report = check(history, Wanted::Only(&[property]), &budget);
+    let title = match history.has_model() {
+        true => property.title_in(history.model),
+        false => property.title(),
     };
-    // A violated guarantee has no `report` to draw, and is explained only in words.
-    if ruling.holds == Some(false)
-        && let Some(report) = &ruling.report
-    {
-        let page = directory.join("history.html");
-        std::fs::write(&page, html::page(history, report))
-            .with_context(|| format!("cannot write {}", page.display()))?;
-    }
+    let finding = report.finding(property);
+    let why = match (finding.map(|finding| (finding, &finding.verdict)), report.caveat(property)) {
+        (Some((finding, Verdict::Violated(evidence))), _) => {
+            // A violated guarantee is explained only in words.
+            if property.is_level() && history.has_model() {
+                let page = directory.join("history.html");
+                std::fs::write(&page, html::page(history, &report, &Budget::default()))
+                    .with_context(|| format!("cannot write {}", page.display()))?;
+            }
+            return Ok(violation(history, title, finding, evidence, &budget));
+        }
+        (_, Some(caveat)) => format!("cannot decide {title}: {caveat}"),
+        (Some((_, Verdict::Unknown(why))), None) => {
+            format!("cannot decide {title}: {}", why.progress)
+        }
+        (None, None) => format!("{title} does not apply to {}", history.read_as()),
+        (Some((_, Verdict::Holds(_))), None) => {
+            let verb = if property.is_level() { "" } else { "satisfies " };
+            return Ok(TrialVerdict::new(Validity::Valid, format!("{verb}{title}")));
+        }
+    };
+    Ok(TrialVerdict::new(Validity::Unknown, why))
+}
 
-    let mut evidence = ruling.explanation;
+/// The verdict on a violated property, with its explanation and its operations.
+fn violation(
+    history: &History,
+    title: &str,
+    finding: &Finding,
+    proof: &Evidence,
+    budget: &Budget<'_>,
+) -> TrialVerdict {
+    // Evidence against linearizability may be a long stretch of the history. Prefer a small piece
+    // that shows the violation by itself, if there is one.
+    let property = finding.property;
+    let (sentence, narrowed) = if property.is_level() && history.has_model() {
+        let headline = explain::headline(history, property, proof);
+        (format!("not {title}: {headline}"), explain::narrowed(history, property, proof, budget))
+    } else {
+        (format!("violates {title}: {}", proof.reason), None)
+    };
+    // The first line of the explanation repeats the sentence, and the others are indented under it.
+    let explanation = explain::explain(history, finding, budget);
+    let lines = explanation.lines().skip(1).map(|line| line.strip_prefix("  ").unwrap_or(line));
+    let mut evidence = lines.collect::<Vec<_>>().join("\n");
     let mut operations = Vec::new();
-    for &position in &ruling.operations {
+    for &position in &narrowed.as_ref().unwrap_or(proof).operations {
         let operation = &history.operations[position as usize];
         operations.push(cite(history, operation));
         evidence = with_times_in_seconds(&evidence, operation);
     }
-    // A violation has happened once the last of its operations has completed. Other verdicts cite
-    // no operations, and so get no time.
+    // A violation has happened once the last of its operations has completed.
     let at = operations.iter().map(|operation| operation.completed).max();
     // The checker may cite a long stretch of the history, in its order. `run.html` links only the
     // end of that stretch, where the violation is complete. The evidence text is not shortened.
     let excess = operations.len().saturating_sub(CITED_OPERATIONS_MAX);
     operations.drain(..excess);
-    Ok(TrialVerdict { validity, sentence: ruling.sentence, evidence, at, operations })
+    // The word is the class of the failure, as opposed to `crash`, for example.
+    TrialVerdict { validity: Validity::Invalid("consistency"), sentence, evidence, at, operations }
 }
 
 fn cite(history: &History, operation: &Operation) -> CitedOperation {

@@ -104,7 +104,8 @@ impl Outcome {
     /// Whether the scenario neither speaks for the program nor against it.
     fn is_unknown(&self) -> bool {
         self.verdict() == Verdict::NotExercised
-            || (self.failure().is_none() && (self.fails_without_fault() || self.double_write().is_some()))
+            || (self.failure().is_none()
+                && (self.fails_without_fault() || self.double_write().is_some()))
     }
 
     fn verdict(&self) -> Verdict {
@@ -287,7 +288,10 @@ impl<'a> Report<'a> {
     pub(crate) fn exit_status(&self) -> u8 {
         if self.count(Verdict::Failed) > 0 {
             1
-        } else if self.is_inconclusive() || self.has_double_write() || !self.untried_rules().is_empty() {
+        } else if self.is_inconclusive()
+            || self.has_double_write()
+            || !self.untried_rules().is_empty()
+        {
             3
         } else {
             0
@@ -356,7 +360,8 @@ impl<'a> Report<'a> {
         let mut untried = Vec::new();
         for &rule in &self.args.deny {
             let scenario = Scenario::testing(rule);
-            let is_tried = |outcome: &Outcome| outcome.scenario == scenario && !outcome.faults.is_empty();
+            let is_tried =
+                |outcome: &Outcome| outcome.scenario == scenario && !outcome.faults.is_empty();
             if !self.outcomes.iter().any(is_tried) {
                 let (name, scenario) = (rule.name(), scenario.name());
                 untried.push((rule, format!(
@@ -380,7 +385,12 @@ impl<'a> Report<'a> {
         for (rule, message) in self.untried_rules().into_iter().filter(|_| error.is_none()) {
             let output = message.clone();
             let problem = Some(Problem { is_failure: false, class: "not-exercised", message });
-            cases.push(Case { name: rule.name().to_owned(), duration: Duration::ZERO, problem, output });
+            cases.push(Case {
+                name: rule.name().to_owned(),
+                duration: Duration::ZERO,
+                problem,
+                output,
+            });
         }
         if let Some(error) = error {
             let output = format!("{error:#}");

@@ -4,24 +4,26 @@
 use std::time::Duration;
 
 use synod_chart::text::{COLUMNS, hanging};
-use synod_check::assessment::Assessment;
-use synod_check::guarantees::Guarantee;
-use synod_check::verdict::{Evidence, Finding, Level, Limit, Verdict};
-use synod_check::{explain, transactions};
+use synod_check::explain;
+use synod_check::verdict::{Evidence, Finding, Limit, Property, Verdict};
 
 use super::levels::{answer, why_unknown};
-use super::{counted, has_transactions};
+use super::{Checked, counted, has_transactions, watch_name};
 
 /// Keys named in the table.
 const KEYS_SHOWN_MAX: usize = 10;
 
 /// The whole table.
-pub(super) fn table(assessment: &Assessment<'_>) -> String {
-    let report = &assessment.report;
-    let history = &assessment.recording.history;
-    let mut text = format!("All levels:\n{}", levels(assessment));
+pub(super) fn table(checked: &Checked<'_>) -> String {
+    let report = &checked.report;
+    let history = checked.history;
+    let mut text = format!("All levels:\n{}", levels(checked));
     for finding in &report.watch {
-        text += &format!("  watch: {:<21} {}\n", finding.guarantee, answer(&finding.verdict));
+        text += &format!(
+            "  watch: {:<21} {}\n",
+            watch_name(finding.property),
+            answer(&finding.verdict)
+        );
     }
     let mut lines = Vec::new();
     if !report.keys.is_empty() {
@@ -30,7 +32,7 @@ pub(super) fn table(assessment: &Assessment<'_>) -> String {
     for key in
         report.keys.iter().filter(|key| key.strongest() != report.strongest()).take(KEYS_SHOWN_MAX)
     {
-        let strongest = key.strongest().map_or("none", Level::title);
+        let strongest = key.strongest().map_or("none", Property::title);
         let operations = counted(key.operations, "operation", "operations");
         lines.push(format!("key {}: {strongest} ({operations})", history.key(key.key)));
     }
@@ -41,19 +43,19 @@ pub(super) fn table(assessment: &Assessment<'_>) -> String {
             staleness.fresh, staleness.stale, staleness.oldest
         ));
     }
-    lines.push(format!("strongest level: {}", strongest(assessment)));
+    lines.push(format!("strongest level: {}", strongest(checked)));
     text.extend(lines.iter().map(|line| hanging("  ", line, COLUMNS)));
     text
 }
 
 /// The rows of the levels and guarantees.
-fn levels(assessment: &Assessment<'_>) -> String {
-    let history = &assessment.recording.history;
-    let has_model = assessment.recording.has_model();
-    let of_transactions = has_transactions(assessment);
+fn levels(checked: &Checked<'_>) -> String {
+    let history = checked.history;
+    let has_model = checked.history.has_model();
+    let of_transactions = has_transactions(checked);
     let mut rows = Rows { width: if of_transactions { 36 } else { 28 }, ..Rows::default() };
     let reason = |evidence: &Evidence| evidence.reason.clone();
-    for Finding { level, verdict, algorithm, elapsed } in &assessment.report.findings {
+    for Finding { property: level, verdict, algorithm, elapsed } in &checked.report.findings {
         let headline = |evidence: &Evidence| explain::headline(history, *level, evidence);
         let note = match verdict {
             Verdict::Unknown(exhausted) if exhausted.limit == Limit::NoSharedClock => {
@@ -63,28 +65,27 @@ fn levels(assessment: &Assessment<'_>) -> String {
             _ => note(verdict, reason),
         };
         let title = match level {
-            Level::Linearizable if !has_model => level.title().to_owned(),
-            _ if !has_model || of_transactions && !Level::TRANSACTIONS.contains(level) => continue,
-            _ if of_transactions => transactions::branch(*level, history),
+            Property::Linearizable if !has_model => level.title().to_owned(),
+            _ if !has_model || of_transactions && !Property::TRANSACTIONS.contains(level) => {
+                continue;
+            }
+            _ if of_transactions => explain::branch(*level, history),
             _ => level.title().to_owned(),
         };
         rows.add(&title, verdict, *elapsed, algorithm, note);
     }
-    for Finding { level, verdict, algorithm, elapsed } in &assessment.isolation {
+    for Finding { property: level, verdict, algorithm, elapsed } in &checked.report.isolation {
         rows.add(level.title(), verdict, *elapsed, algorithm, note(verdict, reason));
     }
-    for finding in &assessment.guarantees {
-        let is_in_ladder = of_transactions && finding.guarantee == Guarantee::ReadUncommitted;
-        let title = format!(
-            "{}{}",
-            if is_in_ladder { "        └ " } else { "" },
-            finding.guarantee.title()
-        );
+    for finding in &checked.report.guarantees {
+        let is_in_ladder = of_transactions && finding.property == Property::ReadUncommitted;
+        let title =
+            format!("{}{}", if is_in_ladder { "        └ " } else { "" }, finding.property.title());
         rows.add(
             &title,
             &finding.verdict,
             finding.elapsed,
-            finding.algorithm,
+            &finding.algorithm,
             note(&finding.verdict, reason),
         );
     }
@@ -130,29 +131,30 @@ impl Rows {
 }
 
 /// The strongest levels that hold. Isolation levels are partially ordered, so there may be several.
-fn strongest(assessment: &Assessment<'_>) -> String {
-    let model = assessment.recording.history.model;
-    let report = &assessment.report;
+fn strongest(checked: &Checked<'_>) -> String {
+    let model = checked.history.model;
+    let report = &checked.report;
     let holds = |verdict: &Verdict| verdict.decided() == Some(true);
-    let mut titles: Vec<&str> = match has_transactions(assessment) {
+    let mut titles: Vec<&str> = match has_transactions(checked) {
         true => report.maximal().into_iter().map(|level| level.title_in(model)).collect(),
-        false => report.strongest().into_iter().map(Level::title).collect(),
+        false => report.strongest().into_iter().map(Property::title).collect(),
     };
-    if report.decided(Level::Sequential) != Some(true) {
-        let isolation = assessment.isolation.iter().find(|finding| holds(&finding.verdict));
-        titles.extend(isolation.map(|finding| finding.level.title()));
+    if report.decided(Property::Sequential) != Some(true) {
+        let isolation = checked.report.isolation.iter().find(|finding| holds(&finding.verdict));
+        titles.extend(isolation.map(|finding| finding.property.title()));
     }
     if titles.is_empty() {
-        let weakest = assessment
-            .guarantee(Guarantee::ReadUncommitted)
+        let weakest = checked
+            .report
+            .finding(Property::ReadUncommitted)
             .filter(|finding| holds(&finding.verdict));
-        titles.extend(weakest.map(|finding| finding.guarantee.title()));
+        titles.extend(weakest.map(|finding| finding.property.title()));
     }
     let is_undecided = report.findings.iter().any(|finding| finding.verdict.decided().is_none());
     match titles.is_empty() {
         false => titles.join(", "),
-        true if is_undecided && assessment.recording.has_model() => "unknown".to_owned(),
-        true if report.decided(Level::Linearizable).is_none() => "unknown".to_owned(),
+        true if is_undecided && checked.history.has_model() => "unknown".to_owned(),
+        true if report.decided(Property::Linearizable).is_none() => "unknown".to_owned(),
         true => "none".to_owned(),
     }
 }

@@ -1,43 +1,38 @@
 //! The first line of a report, such as "causally consistent, but not sequentially consistent".
 
-use synod_check::assessment::{Assessment, Requirement};
-use synod_check::guarantees::Guarantee;
-use synod_check::transactions;
-use synod_check::verdict::{Level, Limit, Verdict};
+use synod_check::explain;
+use synod_check::verdict::{Limit, Property, Verdict};
 
-use super::{MAIN_LEVELS, Required, has_transactions, lacks, title, verdict};
+use super::{Checked, MAIN_LEVELS, Required, has_transactions, lacks, title, verdict};
 
 /// The strongest level that holds, and the next one that does not.
-pub(super) fn of(assessment: &Assessment<'_>) -> String {
-    let levels = if has_transactions(assessment) {
-        of_transactions(assessment)
-    } else {
-        of_operations(assessment)
-    };
+pub(super) fn of(checked: &Checked<'_>) -> String {
+    let levels =
+        if has_transactions(checked) { of_transactions(checked) } else { of_operations(checked) };
     let has_violation =
-        assessment.report.findings.iter().any(|finding| finding.verdict.decided() == Some(false));
+        checked.report.findings.iter().any(|finding| finding.verdict.decided() == Some(false));
     if has_violation {
         return levels;
     }
     // The levels alone would look like a pass.
-    if let Some(guarantee) = violated_guarantee(assessment) {
+    if let Some(guarantee) = violated_guarantee(checked) {
         return format!("{levels}, but it violates {guarantee}");
     }
-    match assessment.caveat() {
+    match checked.report.caveat(Property::Linearizable) {
         Some(caveat) => format!("{levels}, but {caveat}"),
         None => levels,
     }
 }
 
 /// The answer to `--require`.
-pub(super) fn of_requirement(assessment: &Assessment<'_>, required: &Required<'_>) -> String {
+pub(super) fn of_requirement(checked: &Checked<'_>, required: &Required<'_>) -> String {
     let name = match (required.derived_name, required.decided_by) {
         (Some(name), _) => name,
-        (None, Requirement::Level(level)) => title(assessment, level),
-        (None, Requirement::Guarantee(guarantee)) => guarantee.title(),
+        (None, property) => title(checked, property),
     };
     let is_adjective = required.derived_name.is_none()
-        && matches!(required.decided_by, Requirement::Level(level) if MAIN_LEVELS.contains(&level) || level == Level::Serializable);
+        && (MAIN_LEVELS.contains(&required.decided_by)
+            || required.decided_by == Property::Serializable);
     match (required.holds, is_adjective) {
         (Some(true), true) => format!("{name}: the requirement is met"),
         (Some(true), false) => format!("satisfies {name}: the requirement is met"),
@@ -53,25 +48,25 @@ pub(super) fn of_requirement(assessment: &Assessment<'_>, required: &Required<'_
 ///
 /// Eventual consistency is not part of the chain: a history can be sequentially consistent and not
 /// converge.
-pub(super) fn weakest_violated(assessment: &Assessment<'_>) -> Option<Level> {
-    let chain: &[Level] =
-        if assessment.recording.has_model() { &MAIN_LEVELS[..3] } else { &MAIN_LEVELS[..1] };
-    chain.iter().copied().rfind(|level| decided(assessment, *level) == Some(false))
+pub(super) fn weakest_violated(checked: &Checked<'_>) -> Option<Property> {
+    let chain: &[Property] =
+        if checked.history.has_model() { &MAIN_LEVELS[..3] } else { &MAIN_LEVELS[..1] };
+    chain.iter().copied().rfind(|level| decided(checked, *level) == Some(false))
 }
 
-fn decided(assessment: &Assessment<'_>, level: Level) -> Option<bool> {
-    verdict(assessment, level)?.decided()
+fn decided(checked: &Checked<'_>, level: Property) -> Option<bool> {
+    verdict(checked, level)?.decided()
 }
 
-fn of_operations(assessment: &Assessment<'_>) -> String {
-    let levels: &[Level] =
-        if assessment.recording.has_model() { &MAIN_LEVELS } else { &MAIN_LEVELS[..1] };
-    let strongest = levels.iter().copied().find(|level| decided(assessment, *level) == Some(true));
-    let holds = strongest.map(|level| title(assessment, level));
-    let fails = weakest_violated(assessment).map(|level| title(assessment, level));
+fn of_operations(checked: &Checked<'_>) -> String {
+    let levels: &[Property] =
+        if checked.history.has_model() { &MAIN_LEVELS } else { &MAIN_LEVELS[..1] };
+    let strongest = levels.iter().copied().find(|level| decided(checked, *level) == Some(true));
+    let holds = strongest.map(|level| title(checked, level));
+    let fails = weakest_violated(checked).map(|level| title(checked, level));
     let diverges =
-        assessment.recording.has_model() && decided(assessment, Level::Eventual) == Some(false);
-    let causal = verdict(assessment, Level::Causal);
+        checked.history.has_model() && decided(checked, Property::Eventual) == Some(false);
+    let causal = verdict(checked, Property::Causal);
     let is_causal_open = causal
         .is_some_and(|causal| causal.decided().is_none() && !lacks(causal, Limit::Unsupported));
     match (holds, fails) {
@@ -86,23 +81,23 @@ fn of_operations(assessment: &Assessment<'_>) -> String {
         }
         (None, Some(fails)) => format!("not {fails}"),
         (Some(holds), None) if diverges => format!("{holds}, but not eventually consistent"),
-        (Some(holds), None) => match open_question(assessment, levels) {
-            Some(level) => format!("{holds}; unknown whether it is {}", title(assessment, level)),
+        (Some(holds), None) => match open_question(checked, levels) {
+            Some(level) => format!("{holds}; unknown whether it is {}", title(checked, level)),
             None => holds.to_owned(),
         },
         (None, None) if diverges => "not eventually consistent".to_owned(),
         (None, None) => {
-            let level = open_question(assessment, levels).unwrap_or(Level::Linearizable);
-            format!("unknown whether it is {}", title(assessment, level))
+            let level = open_question(checked, levels).unwrap_or(Property::Linearizable);
+            format!("unknown whether it is {}", title(checked, level))
         }
     }
 }
 
 /// The strongest level that is undecided and stronger than all that hold. Without times, nobody
 /// asks about linearizability.
-fn open_question(assessment: &Assessment<'_>, levels: &[Level]) -> Option<Level> {
+fn open_question(checked: &Checked<'_>, levels: &[Property]) -> Option<Property> {
     for &level in levels {
-        let verdict = verdict(assessment, level)?;
+        let verdict = verdict(checked, level)?;
         match verdict {
             Verdict::Holds(_) => return None,
             Verdict::Unknown(_) if !lacks(verdict, Limit::NoSharedClock) => return Some(level),
@@ -113,16 +108,17 @@ fn open_question(assessment: &Assessment<'_>, levels: &[Level]) -> Option<Level>
 }
 
 /// Isolation levels are only partially ordered, so several may be the strongest.
-fn of_transactions(assessment: &Assessment<'_>) -> String {
+fn of_transactions(checked: &Checked<'_>) -> String {
     let strongest: Vec<&str> =
-        assessment.report.maximal().into_iter().map(|level| title(assessment, level)).collect();
+        checked.report.maximal().into_iter().map(|level| title(checked, level)).collect();
     let holds = strongest.join(" and ");
-    let uncommitted = assessment
-        .guarantee(Guarantee::ReadUncommitted)
+    let uncommitted = checked
+        .report
+        .finding(Property::ReadUncommitted)
         .and_then(|finding| finding.verdict.decided());
-    let Some(violated) = transactions::next(&assessment.report) else {
+    let Some(violated) = explain::nearest_isolation_violation(&checked.report) else {
         let open =
-            open_question(assessment, &Level::TRANSACTIONS).map(|level| title(assessment, level));
+            open_question(checked, &Property::TRANSACTIONS).map(|level| title(checked, level));
         return match open {
             Some(open) if holds.is_empty() => format!("unknown whether it is {open}"),
             Some(open) => format!("{holds}; unknown whether it is {open}"),
@@ -130,13 +126,13 @@ fn of_transactions(assessment: &Assessment<'_>) -> String {
             None => holds,
         };
     };
-    let fails = title(assessment, violated.level);
-    match (holds.is_empty(), violated.level, uncommitted) {
+    let fails = title(checked, violated.property);
+    match (holds.is_empty(), violated.property, uncommitted) {
         (false, ..) => format!("{holds}, but not {fails}"),
-        (true, Level::ReadCommitted, Some(true)) => {
+        (true, Property::ReadCommitted, Some(true)) => {
             "read uncommitted, but not read committed".to_owned()
         }
-        (true, Level::ReadCommitted, _) => {
+        (true, Property::ReadCommitted, _) => {
             "not serializable, and not even read committed".to_owned()
         }
         (true, ..) => format!("not {fails}"),
@@ -144,13 +140,8 @@ fn of_transactions(assessment: &Assessment<'_>) -> String {
 }
 
 /// The first violated guarantee of the workload or of its watches.
-fn violated_guarantee(assessment: &Assessment<'_>) -> Option<String> {
-    if let Some(finding) =
-        assessment.guarantees.iter().find(|finding| finding.verdict.decided() == Some(false))
-    {
-        return Some(finding.guarantee.title().to_owned());
-    }
-    let finding =
-        assessment.report.watch.iter().find(|finding| finding.verdict.decided() == Some(false))?;
-    Some(format!("the watch guarantee \"{}\"", finding.guarantee))
+fn violated_guarantee(checked: &Checked<'_>) -> Option<String> {
+    let mut findings = checked.report.guarantees.iter().chain(&checked.report.watch);
+    let violated = findings.find(|finding| finding.verdict.decided() == Some(false))?;
+    Some(violated.property.title().to_owned())
 }

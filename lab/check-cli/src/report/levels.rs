@@ -1,15 +1,15 @@
 //! The rows of a report: yes, no or unknown for each main level and each guarantee of the workload.
 
 use synod_chart::text::{COLUMNS, hanging, width};
-use synod_check::assessment::{Assessment, Requirement};
 use synod_check::budget::Budget;
-use synod_check::guarantees::Guarantee;
+use synod_check::explain;
 use synod_check::history::History;
-use synod_check::transactions;
-use synod_check::verdict::{Exhausted, Level, Limit, Verdict};
+use synod_check::verdict::{Exhausted, Limit, Property, Verdict};
 
 use super::reason::Violation;
-use super::{MAIN_LEVELS, Required, has_times, has_transactions, title, verdict};
+use super::{
+    Checked, MAIN_LEVELS, Required, has_times, has_transactions, title, verdict, watch_name,
+};
 
 struct Row {
     title: String,
@@ -19,66 +19,66 @@ struct Row {
 
 /// The rows, with a note where the reason below them does not explain an answer.
 pub(super) fn rows(
-    assessment: &Assessment<'_>,
+    checked: &Checked<'_>,
     required: Option<&Required<'_>>,
     explained: Option<&Violation>,
     budget: &Budget<'_>,
 ) -> String {
-    let history = &assessment.recording.history;
+    let history = checked.history;
     let mut rows = Vec::new();
-    for level in shown_levels(assessment, required) {
-        let Some(verdict) = verdict(assessment, level) else { continue };
-        let title = match has_transactions(assessment) {
-            true => transactions::branch(level, history),
-            false => title(assessment, level).to_owned(),
+    for level in shown_levels(checked, required) {
+        let Some(verdict) = verdict(checked, level) else { continue };
+        let title = match has_transactions(checked) {
+            true => explain::branch(level, history),
+            false => title(checked, level).to_owned(),
         };
         let note = match verdict {
-            Verdict::Holds(_) => weak_sense(assessment, level).to_owned(),
+            Verdict::Holds(_) => weak_sense(checked, level).to_owned(),
             Verdict::Violated(_) => {
-                own_violation(assessment, level, explained, budget).unwrap_or_default()
+                own_violation(checked, level, explained, budget).unwrap_or_default()
             }
             Verdict::Unknown(exhausted) => why_unknown(history, level, exhausted),
         };
         rows.push(Row { title, answer: answer(verdict), note });
     }
-    for finding in &assessment.guarantees {
-        let title = finding.guarantee.title();
-        let is_required = required.is_some_and(|required| {
-            required.decided_by == Requirement::Guarantee(finding.guarantee)
-        });
-        if finding.guarantee != Guarantee::ReadUncommitted
-            || is_required && !has_transactions(assessment)
+    for finding in &checked.report.guarantees {
+        let title = finding.property.title();
+        let is_required = required.is_some_and(|required| required.decided_by == finding.property);
+        if finding.property != Property::ReadUncommitted
+            || is_required && !has_transactions(checked)
         {
             rows.push(guarantee_row(title.to_owned(), &finding.verdict));
-        } else if has_transactions(assessment) {
+        } else if has_transactions(checked) {
             rows.push(guarantee_row(format!("        └ {title}"), &finding.verdict));
         }
     }
-    let watches = &assessment.report.watch;
+    let watches = &checked.report.watch;
     if !watches.is_empty() && watches.iter().all(|finding| finding.verdict.decided() == Some(true))
     {
         rows.push(guarantee_row("watch guarantees".to_owned(), &Verdict::holds()));
     }
     for finding in watches.iter().filter(|finding| finding.verdict.decided() != Some(true)) {
         // A required guarantee has its row above.
-        if Guarantee::by_name(finding.guarantee)
-            .is_some_and(|it| assessment.guarantee(it).is_some())
-        {
+        if checked.report.guarantees.iter().any(|other| other.property == finding.property) {
             continue;
         }
-        rows.push(guarantee_row(format!("watch: {}", finding.guarantee), &finding.verdict));
+        rows.push(guarantee_row(
+            format!("watch: {}", watch_name(finding.property)),
+            &finding.verdict,
+        ));
     }
     render(&rows, explained)
 }
 
 /// The main levels of this kind of history, and the required level.
-fn shown_levels(assessment: &Assessment<'_>, required: Option<&Required<'_>>) -> Vec<Level> {
-    let mut levels = match (has_transactions(assessment), assessment.recording.has_model()) {
-        (true, _) => Level::TRANSACTIONS.to_vec(),
+fn shown_levels(checked: &Checked<'_>, required: Option<&Required<'_>>) -> Vec<Property> {
+    let mut levels = match (has_transactions(checked), checked.history.has_model()) {
+        (true, _) => Property::TRANSACTIONS.to_vec(),
         (false, true) => MAIN_LEVELS.to_vec(),
-        (false, false) => vec![Level::Linearizable],
+        (false, false) => vec![Property::Linearizable],
     };
-    if let Some(Required { decided_by: Requirement::Level(level), .. }) = required
+    if let Some(Required { decided_by: level, .. }) = required
+        && level.is_level()
         && !levels.contains(level)
     {
         levels.push(*level);
@@ -88,18 +88,18 @@ fn shown_levels(assessment: &Assessment<'_>, required: Option<&Required<'_>>) ->
 
 /// Books define causal consistency in several ways. The row means the weakest, so it says when a
 /// common one fails.
-fn weak_sense(assessment: &Assessment<'_>, level: Level) -> &'static str {
-    let is_weak = level == Level::Causal
-        && !has_transactions(assessment)
-        && assessment.report.decided(Level::CausalMemory) == Some(false);
+fn weak_sense(checked: &Checked<'_>, level: Property) -> &'static str {
+    let is_weak = level == Property::Causal
+        && !has_transactions(checked)
+        && checked.report.decided(Property::CausalMemory) == Some(false);
     if is_weak { "in the weak sense; it is not causal memory, which some books mean" } else { "" }
 }
 
 /// The sentence for a violated level that does not simply follow from the violation that the report
 /// explains.
 fn own_violation(
-    assessment: &Assessment<'_>,
-    level: Level,
+    checked: &Checked<'_>,
+    level: Property,
     explained: Option<&Violation>,
     budget: &Budget<'_>,
 ) -> Option<String> {
@@ -108,12 +108,12 @@ fn own_violation(
         return None;
     }
     // With times, linearizability has a violation of its own, such as a stale read.
-    let has_own = level == Level::Linearizable && has_times(&assessment.recording.history);
+    let has_own = level == Property::Linearizable && has_times(checked.history);
     let follows = explained_level.is_some_and(|weaker| level.implies(weaker));
-    if follows && !has_own || assessment.finding(level)?.algorithm.starts_with("implied") {
+    if follows && !has_own || checked.report.finding(level)?.algorithm.starts_with("implied") {
         return None;
     }
-    Some(Violation::of_level(assessment, level, budget)?.sentence)
+    Some(Violation::of_level(checked, level, budget)?.sentence)
 }
 
 fn guarantee_row(title: String, verdict: &Verdict) -> Row {
@@ -134,10 +134,10 @@ pub(super) fn answer(verdict: &Verdict) -> &'static str {
 }
 
 /// Why a level is unknown, without the terms of the algorithms.
-pub(super) fn why_unknown(history: &History, level: Level, exhausted: &Exhausted) -> String {
+pub(super) fn why_unknown(history: &History, level: Property, exhausted: &Exhausted) -> String {
     let progress = &exhausted.progress;
     match exhausted.limit {
-        Limit::NoSharedClock if level == Level::Eventual => {
+        Limit::NoSharedClock if level == Property::Eventual => {
             "the last reads differ, but the writes may still be on their way".to_owned()
         }
         // Only JSON lines can have times from a clock for each process.

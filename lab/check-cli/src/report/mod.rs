@@ -12,18 +12,21 @@ mod reason;
 use std::collections::BTreeMap;
 
 use synod_chart::text::{COLUMNS, hanging, paragraph};
-use synod_check::assessment::{Assessment, Requirement};
 use synod_check::budget::Budget;
-use synod_check::history::{Clock, History};
-use synod_check::reading;
-use synod_check::transactions::is_transactional;
-use synod_check::verdict::{Level, Limit, Verdict};
+use synod_check::history::{Clock, History, Skipped, is_transactional};
+use synod_check::verdict::{self, Limit, Property, Verdict};
 
 use reason::Violation;
 
 /// The four levels that a report of single operations shows, from strong to weak.
-const MAIN_LEVELS: [Level; 4] =
-    [Level::Linearizable, Level::Sequential, Level::Causal, Level::Eventual];
+const MAIN_LEVELS: [Property; 4] =
+    [Property::Linearizable, Property::Sequential, Property::Causal, Property::Eventual];
+
+/// A history with the checker's report on it.
+pub(crate) struct Checked<'a> {
+    pub(crate) history: &'a History,
+    pub(crate) report: verdict::Report,
+}
 
 /// How much a report says.
 #[derive(Default)]
@@ -43,13 +46,13 @@ pub(crate) struct Required<'a> {
     /// levels.
     pub(crate) derived_name: Option<&'a str>,
     /// The requirement whose verdict gave the answer.
-    pub(crate) decided_by: Requirement,
+    pub(crate) decided_by: Property,
     pub(crate) holds: Option<bool>,
 }
 
 /// The report on one history.
 pub(crate) struct Report<'a> {
-    assessment: &'a Assessment<'a>,
+    checked: &'a Checked<'a>,
     required: Option<&'a Required<'a>>,
     style: &'a Style,
     /// Its deadline also limits the search for small counter-examples.
@@ -60,36 +63,39 @@ pub(crate) struct Report<'a> {
 
 impl<'a> Report<'a> {
     pub(crate) fn new(
-        assessment: &'a Assessment<'a>,
+        checked: &'a Checked<'a>,
         required: Option<&'a Required<'a>>,
         style: &'a Style,
         budget: &'a Budget<'a>,
     ) -> Self {
-        let violation = Violation::most_telling(
-            assessment,
-            required.map(|required| required.decided_by),
-            budget,
-        );
-        Report { assessment, required, style, budget, violation }
+        let violation =
+            Violation::most_telling(checked, required.map(|required| required.decided_by), budget);
+        Report { checked, required, style, budget, violation }
     }
 
     /// The answer, the levels, the warnings and the reason.
     pub(crate) fn text(&self) -> String {
-        let mut answer = headline::of(self.assessment);
+        let mut answer = headline::of(self.checked);
         let mut overall = String::new();
         if let Some(required) = self.required {
             overall = paragraph(&format!("overall: {answer}"));
-            answer = headline::of_requirement(self.assessment, required);
+            // The headline names only the caveat of linearizability.
+            if let Some(caveat) = self.checked.report.caveat(required.decided_by)
+                && required.holds.is_none()
+                && !answer.contains(caveat)
+            {
+                overall += &paragraph(&format!("unknown, because {caveat}"));
+            }
+            answer = headline::of_requirement(self.checked, required);
         }
         if self.style.is_named {
-            answer = format!("{}: {answer}", self.assessment.recording.history.name);
+            answer = format!("{}: {answer}", self.checked.history.name);
         }
         let reason = match &self.violation {
-            Some(violation) => violation.text(&self.assessment.recording.history, self.style),
-            None => reason::valid_order(self.assessment, self.style),
+            Some(violation) => violation.text(self.checked.history, self.style),
+            None => reason::valid_order(self.checked, self.style),
         };
-        let rows =
-            levels::rows(self.assessment, self.required, self.violation.as_ref(), self.budget);
+        let rows = levels::rows(self.checked, self.required, self.violation.as_ref(), self.budget);
         let parts = [paragraph(&answer) + &overall, rows, self.warnings(), reason];
         let parts: Vec<String> = parts.into_iter().filter(|part| !part.is_empty()).collect();
         parts.join("\n")
@@ -102,12 +108,12 @@ impl<'a> Report<'a> {
 
     /// The read that the reason blames, if there is one.
     pub(crate) fn culprit(&self) -> Option<u32> {
-        self.violation.as_ref()?.culprit(&self.assessment.recording.history)
+        self.violation.as_ref()?.culprit(self.checked.history)
     }
 
     fn warnings(&self) -> String {
         let mut text = String::new();
-        for warning in &self.assessment.report.warnings {
+        for warning in &self.checked.report.warnings {
             let has_line = warning.line > 0 && self.style.notes.is_none();
             let line = if has_line { format!("line {}: ", warning.line) } else { String::new() };
             let more = if warning.count > 1 {
@@ -123,26 +129,37 @@ impl<'a> Report<'a> {
     /// How the input was read, because another reading may have another answer, and the flags that
     /// would help.
     pub(crate) fn footer(&self, with_details: bool) -> String {
-        let recording = self.assessment.recording;
-        let history = &recording.history;
+        let history = self.checked.history;
         let mut size = format!(
             "{} of {}",
             counted(history.operations.len(), "operation", "operations"),
             counted(history.processes.len(), "process", "processes"),
         );
-        let unanswered = reading::unanswered(history);
+        let unanswered = history.unanswered();
         if unanswered > 0 {
             size += &format!(", {unanswered} without a response");
         }
         let mut lines = vec![format!("{size} (format: {})", history.format)];
+        let Skipped { nemesis, notes, ignored } = history.skipped;
+        let skipped = [
+            (nemesis, "event of the nemesis", "events of the nemesis"),
+            (notes, "note", "notes"),
+            (ignored, "ignored entry", "ignored entries"),
+        ];
+        let skipped = skipped.into_iter().filter(|(count, ..)| *count > 0);
+        let skipped: Vec<String> =
+            skipped.map(|(count, one, many)| counted(count as usize, one, many)).collect();
+        if !skipped.is_empty() {
+            lines.push(format!("skipped: {}", skipped.join(", ")));
+        }
         // Textbook notation has one model only.
         if history.format != "textbook" {
-            lines.push(format!("read as: {}; override with --model", recording.read_as()));
+            lines.push(format!("read as: {}; override with --model", history.read_as()));
         }
-        if let Some(initial) = recording.assumed_initial() {
+        if let Some(initial) = history.assumed_initial() {
             lines.push(format!("initial value: {initial} (assumed; override with --initial)"));
         }
-        let linearizable = verdict(self.assessment, Level::Linearizable);
+        let linearizable = verdict(self.checked, Property::Linearizable);
         if history.format == "textbook"
             && linearizable.is_some_and(|verdict| lacks(verdict, Limit::NoSharedClock))
         {
@@ -156,8 +173,7 @@ impl<'a> Report<'a> {
             (Limit::Memory, "--memory-max"),
             (Limit::Time, "--time-max"),
         ] {
-            if self.assessment.report.findings.iter().any(|finding| lacks(&finding.verdict, limit))
-            {
+            if self.checked.report.findings.iter().any(|finding| lacks(&finding.verdict, limit)) {
                 lines.push(format!("to search further, raise {flag}"));
             }
         }
@@ -166,7 +182,7 @@ impl<'a> Report<'a> {
         }
         let footer: String = lines.iter().map(|line| hanging("  ", line, COLUMNS)).collect();
         if with_details {
-            format!("\n{}\n{footer}", details::table(self.assessment))
+            format!("\n{}\n{footer}", details::table(self.checked))
         } else {
             format!("\n{footer}")
         }
@@ -178,14 +194,14 @@ fn lacks(verdict: &Verdict, limit: Limit) -> bool {
     matches!(verdict, Verdict::Unknown(exhausted) if exhausted.limit == limit)
 }
 
-fn verdict<'a>(assessment: &'a Assessment<'_>, level: Level) -> Option<&'a Verdict> {
-    assessment.finding(level).map(|finding| &finding.verdict)
+fn verdict<'a>(checked: &'a Checked<'_>, level: Property) -> Option<&'a Verdict> {
+    checked.report.finding(level).map(|finding| &finding.verdict)
 }
 
 /// Whether the history is judged by the isolation levels of transactions, in place of the four main
 /// levels.
-fn has_transactions(assessment: &Assessment<'_>) -> bool {
-    assessment.recording.has_model() && is_transactional(assessment.recording.history.model)
+fn has_transactions(checked: &Checked<'_>) -> bool {
+    checked.history.has_model() && is_transactional(checked.history.model)
 }
 
 /// Whether the times of the history's operations can be compared. If not, a report says nothing
@@ -195,12 +211,17 @@ fn has_times(history: &History) -> bool {
 }
 
 /// The name of a level. For single operations, weak causal consistency goes by its everyday name.
-fn title(assessment: &Assessment<'_>, level: Level) -> &'static str {
+fn title(checked: &Checked<'_>, level: Property) -> &'static str {
     match level {
-        _ if has_transactions(assessment) => level.title_in(assessment.recording.history.model),
-        Level::Causal => "causally consistent",
+        _ if has_transactions(checked) => level.title_in(checked.history.model),
+        Property::Causal => "causally consistent",
         _ => level.title(),
     }
+}
+
+/// The name of a guarantee of watches or leases, as `--require` takes it.
+fn watch_name(guarantee: Property) -> String {
+    guarantee.name().replace('_', "-")
 }
 
 fn counted(count: usize, one: &str, many: &str) -> String {

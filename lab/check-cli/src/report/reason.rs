@@ -4,14 +4,13 @@
 use std::collections::BTreeMap;
 
 use synod_chart::text::{COLUMNS, hanging, paragraph};
-use synod_check::assessment::{Assessment, Requirement};
 use synod_check::budget::Budget;
-use synod_check::explain::{self, piece, words};
+use synod_check::explain;
+use synod_check::explain::words;
 use synod_check::history::{Call, History, ModelKind, NEVER, Operation};
-use synod_check::transactions;
-use synod_check::verdict::{Edge, Evidence, Level, Verdict, Why};
+use synod_check::verdict::{Edge, Evidence, Property, Verdict, Why};
 
-use super::{Style, has_times, has_transactions, headline, verdict};
+use super::{Checked, Style, has_times, has_transactions, headline, verdict};
 
 /// The operations, and the steps, that a reason lists without `--explain`.
 const LISTED: usize = 8;
@@ -31,7 +30,7 @@ const NEVER_WRITTEN: &str = "which was never written";
 /// A violated level or guarantee.
 pub(super) struct Violation {
     /// `None` for a guarantee.
-    pub(super) level: Option<Level>,
+    pub(super) level: Option<Property>,
     /// What the level demands, or the name of the guarantee, as a whole sentence.
     rule: String,
     /// What happened, in lower case.
@@ -48,67 +47,59 @@ impl Violation {
     /// The violation of the requirement if there is one, and otherwise the violation that the first
     /// line names.
     pub(super) fn most_telling(
-        assessment: &Assessment<'_>,
-        required: Option<Requirement>,
+        checked: &Checked<'_>,
+        required: Option<Property>,
         budget: &Budget<'_>,
     ) -> Option<Violation> {
-        let history = &assessment.recording.history;
+        let history = checked.history;
         let of_required = match required {
             // Without times, linearizability fails only because a weaker level does.
-            Some(Requirement::Level(Level::Linearizable)) if !has_times(history) => None,
-            Some(Requirement::Level(level)) => Violation::of_level(assessment, level, budget),
-            Some(Requirement::Guarantee(guarantee)) => assessment
-                .guarantee(guarantee)
+            Some(Property::Linearizable) if !has_times(history) => None,
+            Some(level) if level.is_level() => Violation::of_level(checked, level, budget),
+            Some(guarantee) => checked
+                .report
+                .finding(guarantee)
                 .and_then(|finding| Violation::of_guarantee(guarantee.title(), &finding.verdict)),
             None => None,
         };
         if of_required.is_some() {
             return of_required;
         }
-        let named = match has_transactions(assessment) {
-            true => transactions::next(&assessment.report).map(|finding| finding.level),
-            false => headline::weakest_violated(assessment),
+        let named = match has_transactions(checked) {
+            true => explain::nearest_isolation_violation(&checked.report)
+                .map(|finding| finding.property),
+            false => headline::weakest_violated(checked),
         };
         if let Some(violation) =
-            Violation::of_level(assessment, named.unwrap_or(Level::Eventual), budget)
+            Violation::of_level(checked, named.unwrap_or(Property::Eventual), budget)
         {
             return Some(violation);
         }
-        for finding in &assessment.guarantees {
-            if let Some(violation) =
-                Violation::of_guarantee(finding.guarantee.title(), &finding.verdict)
-            {
-                return Some(violation);
-            }
-        }
-        assessment.report.watch.iter().find_map(|finding| {
-            Violation::of_guarantee(
-                &format!("the watch guarantee \"{}\"", finding.guarantee),
-                &finding.verdict,
-            )
-        })
+        let mut guarantees = checked.report.guarantees.iter().chain(&checked.report.watch);
+        guarantees
+            .find_map(|finding| Violation::of_guarantee(finding.property.title(), &finding.verdict))
     }
 
     pub(super) fn of_level(
-        assessment: &Assessment<'_>,
-        level: Level,
+        checked: &Checked<'_>,
+        level: Property,
         budget: &Budget<'_>,
     ) -> Option<Violation> {
-        let Verdict::Violated(evidence) = verdict(assessment, level)? else { return None };
-        let history = &assessment.recording.history;
-        let is_isolation = assessment.isolation.iter().any(|finding| finding.level == level);
+        let Verdict::Violated(evidence) = verdict(checked, level)? else { return None };
+        let history = checked.history;
+        let is_isolation = checked.report.isolation.iter().any(|finding| finding.property == level);
         let mut violation = Violation {
             level: Some(level),
-            rule: rule(level, has_transactions(assessment) || is_isolation).to_owned(),
+            rule: rule(level, has_transactions(checked) || is_isolation).to_owned(),
             sentence: evidence.reason.clone(),
             evidence: evidence.clone(),
             needs_steps: false,
             can_blame: true,
         };
-        if !assessment.recording.has_model() || is_isolation {
+        if !checked.history.has_model() || is_isolation {
             return Some(violation);
         }
-        if let Some(narrowed) = piece::narrowed_within(history, level, evidence, budget) {
+        if let Some(narrowed) = explain::narrowed(history, level, evidence, budget) {
             violation.evidence = narrowed;
         }
         violation.sentence = explain::headline(history, level, &violation.evidence);
@@ -119,7 +110,7 @@ impl Violation {
         // A chain of causes is easier to see step by step. A stale read needs no steps.
         let (cycle, reasons) = violation.evidence.cycle_and_reasons();
         violation.needs_steps = history.model == ModelKind::Register
-            && level != Level::Linearizable
+            && level != Property::Linearizable
             && cycle.len() > 2
             && reasons.is_empty();
         if !has_times(history) {
@@ -201,16 +192,16 @@ impl Violation {
 }
 
 /// For a short history without a violation, the order of operations that proves its level.
-pub(super) fn valid_order(assessment: &Assessment<'_>, style: &Style) -> String {
-    let history = &assessment.recording.history;
+pub(super) fn valid_order(checked: &Checked<'_>, style: &Style) -> String {
+    let history = checked.history;
     if history.model != ModelKind::Register
-        || !assessment.recording.has_model()
+        || !checked.history.has_model()
         || history.operations.len() > ORDER_SHOWN
     {
         return String::new();
     }
-    for level in [Level::Linearizable, Level::Sequential] {
-        if let Some(Verdict::Holds(witness)) = verdict(assessment, level)
+    for level in [Property::Linearizable, Property::Sequential] {
+        if let Some(Verdict::Holds(witness)) = verdict(checked, level)
             && witness.order.len() > 1
         {
             let order = numbered(history, &witness.order, None, style);
@@ -223,65 +214,66 @@ pub(super) fn valid_order(assessment: &Assessment<'_>, style: &Style) -> String 
 }
 
 /// What a level demands.
-fn rule(level: Level, of_transactions: bool) -> &'static str {
+fn rule(level: Property, of_transactions: bool) -> &'static str {
     match level {
-        Level::Linearizable if of_transactions => {
+        Property::Linearizable if of_transactions => {
             "Strict serializability needs one order of all transactions that also respects their times."
         }
-        Level::Sequential if of_transactions => {
+        Property::Sequential if of_transactions => {
             "This level needs one order of all transactions that keeps the order within each process."
         }
-        Level::Linearizable => {
+        Property::Linearizable => {
             "Linearizability needs an operation to see all writes completed before it began."
         }
-        Level::Sequential => {
+        Property::Sequential => {
             "Sequential consistency needs one order of all operations that keeps the order within each process."
         }
-        Level::Causal if of_transactions => {
+        Property::Causal if of_transactions => {
             "Causal consistency needs one order of all writes, and each read to see the last that its process knows of."
         }
-        Level::Causal => {
+        Property::Causal => {
             "Causal consistency needs each read to see every write that its process has made or learned of."
         }
-        Level::Eventual => {
+        Property::Eventual => {
             "Eventual consistency needs all reads to agree in the end, once the writes have stopped."
         }
-        Level::Serializable => {
+        Property::Serializable => {
             "Serializability needs the same results as if the transactions had run one after another."
         }
-        Level::SnapshotIsolation => {
+        Property::SnapshotIsolation => {
             "Snapshot isolation needs each transaction to read one snapshot, and to overwrite only what it saw."
         }
-        Level::RepeatableRead => {
+        Property::RepeatableRead => {
             "Repeatable read needs what a transaction has read to stay unchanged until it commits."
         }
-        Level::ReadAtomic => {
+        Property::ReadAtomic => {
             "Read atomic needs a transaction to see either all writes of another transaction or none."
         }
-        Level::ReadCommitted => {
+        Property::ReadCommitted => {
             "Read committed needs transactions to see only the final writes of committed transactions."
         }
-        Level::CausalConvergence => {
+        Property::CausalConvergence => {
             "Causal convergence needs causal consistency, and one order of the writes for all processes."
         }
-        Level::CausalMemory => {
+        Property::CausalMemory => {
             "Causal memory needs one causal order for each process that explains all its reads."
         }
-        Level::Pram => {
+        Property::Pram => {
             "PRAM needs the writes of each process to be seen in the order in which it made them."
         }
-        Level::ReadYourWrites => {
+        Property::ReadYourWrites => {
             "Read your writes needs each process to see its own earlier writes."
         }
-        Level::MonotonicReads => {
+        Property::MonotonicReads => {
             "Monotonic reads need each process to see no older value after a newer one."
         }
-        Level::MonotonicWrites => {
+        Property::MonotonicWrites => {
             "Monotonic writes need the writes of each process to take effect in its order."
         }
-        Level::WritesFollowReads => {
+        Property::WritesFollowReads => {
             "Writes follow reads needs a write to take effect after what its process had read."
         }
+        _ => "The history violates the required property.",
     }
 }
 

@@ -17,7 +17,7 @@
 
 use std::fmt::Write;
 
-use synod_check::generate::Random;
+use crate::referees::generate::Random;
 
 /// The balance with which each account starts.
 const OPENING_BALANCE: i64 = 100;

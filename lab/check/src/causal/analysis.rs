@@ -9,11 +9,11 @@ use crate::causal::order::{self, CausalOrder, KeyWrites, Readers};
 use crate::causal::saturate::Saturation;
 use crate::causal::violation::BadPattern;
 use crate::reads_from::ReadsFrom;
-use crate::verdict::{Exhausted, Level};
+use crate::verdict::{Exhausted, Property};
 
 /// The violated ones among the four session guarantees, such as read your writes. Each has the
 /// first pattern that violates it. A guarantee without an entry holds.
-pub(super) type SessionViolations = BTreeMap<Level, BadPattern>;
+pub(super) type SessionViolations = BTreeMap<Property, BadPattern>;
 
 /// A history, prepared for the search for bad patterns.
 pub(crate) struct Analysis<'a> {

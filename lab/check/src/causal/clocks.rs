@@ -17,7 +17,7 @@ use crate::verdict::{Exhausted, Limit};
 
 /// For each operation, the length of each session's prefix in its past, itself included.
 #[derive(Clone, Debug, Default)]
-pub struct Clocks {
+pub(crate) struct Clocks {
     /// The number of entries in a row, which is the number of sessions.
     width: usize,
     /// For each operation, the number of its row.
@@ -48,7 +48,7 @@ impl Clocks {
     /// Fails if the budget's memory does not suffice for the causal order. In that order only a
     /// read of another session's write learns more than its predecessor, so each such read may need
     /// a row. A caller that adds further edges must watch `bytes` itself.
-    pub fn zero(reads_from: &ReadsFrom, budget: &Budget) -> Result<Clocks, Exhausted> {
+    pub(crate) fn zero(reads_from: &ReadsFrom, budget: &Budget) -> Result<Clocks, Exhausted> {
         let width = reads_from.sessions();
         let rows = reads_from.ops().filter(|&op| reads_other_session(reads_from, op)).count();
         let bytes = rows.saturating_mul(width).saturating_mul(size_of::<u32>());
@@ -74,7 +74,7 @@ impl Clocks {
     }
 
     /// How many operations of `session` are in the past of `op`, including `op` itself.
-    pub fn seen(&self, reads_from: &ReadsFrom, op: Op, session: usize) -> u32 {
+    pub(crate) fn seen(&self, reads_from: &ReadsFrom, op: Op, session: usize) -> u32 {
         if reads_from.session_of(op) == session {
             reads_from.position(op) + 1
         } else {
@@ -93,14 +93,14 @@ impl Clocks {
     }
 
     /// The whole clock of an operation: [`seen`](Self::seen) for each session.
-    pub fn all(&self, reads_from: &ReadsFrom, op: Op) -> Vec<u32> {
+    pub(crate) fn all(&self, reads_from: &ReadsFrom, op: Op) -> Vec<u32> {
         let mut clock = self.row_of(op).to_vec();
         clock[reads_from.session_of(op)] = reads_from.position(op) + 1;
         clock
     }
 
     /// Whether `a` is in the past of `b`, or is `b`.
-    pub fn at_or_before(&self, reads_from: &ReadsFrom, a: Op, b: Op) -> bool {
+    pub(crate) fn at_or_before(&self, reads_from: &ReadsFrom, a: Op, b: Op) -> bool {
         let session = reads_from.session_of(a);
         if session == reads_from.session_of(b) {
             a <= b
@@ -110,7 +110,7 @@ impl Clocks {
     }
 
     /// Adds `a` and its past to the past of `b`. Returns whether the clock of `b` grew.
-    pub fn join(&mut self, reads_from: &ReadsFrom, a: Op, b: Op) -> bool {
+    pub(crate) fn join(&mut self, reads_from: &ReadsFrom, a: Op, b: Op) -> bool {
         let session = reads_from.session_of(a);
         if session == reads_from.session_of(b) {
             // An edge that leads backwards in a session closes a cycle. Clocks cannot express that,
@@ -129,7 +129,7 @@ impl Clocks {
 
     /// Adds the past of the previous operation in the session to the past of `op`. Returns whether
     /// the clock of `op` grew.
-    pub fn follow(&mut self, reads_from: &ReadsFrom, op: Op) -> bool {
+    pub(crate) fn follow(&mut self, reads_from: &ReadsFrom, op: Op) -> bool {
         let Some(previous) = reads_from.previous(op) else { return false };
         let previous_row = self.row[previous as usize];
         // With the same row, `op` has the whole past of its predecessor already.
@@ -158,12 +158,12 @@ impl Clocks {
     }
 
     /// The memory that is allocated for rows, in bytes.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.chunks.len() * CHUNK_ROWS * self.width * size_of::<u32>()
     }
 
     /// Resets all clocks to those of [`zero`](Self::zero), and keeps the memory.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.row.fill(ZERO_ROW);
         // Only `ZERO_ROW` stays in use. It is `SHARED`, so nothing has written into it.
         self.row_count = 1;

@@ -8,15 +8,15 @@ use crate::reads_from::Op;
 
 /// An edge that a rule derived: `before` must come before `after`, because of the read `because`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Derived {
+pub(crate) struct Derived {
     /// The earlier operation.
-    pub before: Op,
+    pub(crate) before: Op,
     /// The later operation.
-    pub after: Op,
+    pub(crate) after: Op,
     /// The read that forces this order. If the edge orders two writes, this read came after
     /// `before` and yet returned the value of `after`. If the edge puts a read before a write that
     /// overwrites its value, this read is `before` itself.
-    pub because: Op,
+    pub(crate) because: Op,
 }
 
 /// The end of a linked list. No edge has this number, so looking it up yields `None`.
@@ -24,7 +24,7 @@ const END: u32 = u32::MAX;
 
 /// A set of derived edges, which can be looked up by either end.
 #[derive(Clone, Debug, Default)]
-pub struct Extra {
+pub(crate) struct Extra {
     edges: Vec<Derived>,
     /// For each operation, the newest edge that leaves it.
     out_head: Vec<u32>,
@@ -38,7 +38,7 @@ pub struct Extra {
 
 impl Extra {
     /// An empty set, for a history with this number of operations.
-    pub fn new(operations: usize) -> Extra {
+    pub(crate) fn new(operations: usize) -> Extra {
         Extra {
             out_head: vec![END; operations],
             in_head: vec![END; operations],
@@ -47,7 +47,7 @@ impl Extra {
     }
 
     /// Adds an edge, even if an equal one exists.
-    pub fn push(&mut self, edge: Derived) {
+    pub(crate) fn push(&mut self, edge: Derived) {
         let number = self.edges.len() as u32;
         self.edges.push(edge);
         // The edge becomes the head of both its lists, and links to their former heads.
@@ -56,12 +56,12 @@ impl Extra {
     }
 
     /// All edges, oldest first. An edge's index here is its number.
-    pub fn edges(&self) -> &[Derived] {
+    pub(crate) fn edges(&self) -> &[Derived] {
         &self.edges
     }
 
     /// Removes all edges, and keeps the memory.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.edges.clear();
         self.out_next.clear();
         self.in_next.clear();
@@ -70,14 +70,18 @@ impl Extra {
     }
 
     /// The edges that leave an operation, newest first.
-    pub fn after(&self, op: Op) -> impl Iterator<Item = &Derived> {
+    pub(crate) fn after(&self, op: Op) -> impl Iterator<Item = &Derived> {
         linked_list(&self.edges, &self.out_next, self.out_head[op as usize])
     }
 
     /// The edges that leave an operation and are older than the edge `number`, newest first. Each
     /// comes with its own number. The proof of a derived edge may use only older edges, or it could
     /// be circular.
-    pub fn after_until(&self, op: Op, number: usize) -> impl Iterator<Item = (usize, &Derived)> {
+    pub(crate) fn after_until(
+        &self,
+        op: Op,
+        number: usize,
+    ) -> impl Iterator<Item = (usize, &Derived)> {
         // The list is sorted newest first, so the edges that are too new are all at its start.
         let mut at = self.out_head[op as usize];
         while at != END && at as usize >= number {
@@ -92,7 +96,7 @@ impl Extra {
     }
 
     /// The edges that enter an operation, newest first.
-    pub fn before(&self, op: Op) -> impl Iterator<Item = &Derived> {
+    pub(crate) fn before(&self, op: Op) -> impl Iterator<Item = &Derived> {
         linked_list(&self.edges, &self.in_next, self.in_head[op as usize])
     }
 }

@@ -9,7 +9,7 @@ use crate::reads_from::{Op, ReadsFrom};
 
 /// For each write, the reads that returned its value.
 #[derive(Clone, Debug, Default)]
-pub struct Readers {
+pub(crate) struct Readers {
     /// For each operation, where its list starts in `readers`. One more entry ends the last list.
     starts: Vec<u32>,
     readers: Vec<Op>,
@@ -17,7 +17,7 @@ pub struct Readers {
 
 impl Readers {
     /// Builds the index by a counting sort, in linear time.
-    pub fn of(reads_from: &ReadsFrom) -> Readers {
+    pub(crate) fn of(reads_from: &ReadsFrom) -> Readers {
         // Count the reads of each write in the entry after its own. The running sum then gives each
         // write the number of reads of all earlier writes, which is where its list starts.
         let mut starts = vec![0u32; reads_from.len() + 1];
@@ -41,7 +41,7 @@ impl Readers {
     }
 
     /// The reads of a write, ascending. Empty for an operation that does not write.
-    pub fn of_write(&self, write: Op) -> &[Op] {
+    pub(crate) fn of_write(&self, write: Op) -> &[Op] {
         let start = self.starts[write as usize] as usize;
         let end = self.starts[write as usize + 1] as usize;
         &self.readers[start..end]
@@ -53,7 +53,7 @@ impl Readers {
 /// The past of an operation contains a prefix of each session. So its newest write of a key in each
 /// session can be found by one binary search in each group: see [`last_within`](Self::last_within).
 #[derive(Clone, Debug, Default)]
-pub struct KeyWrites {
+pub(crate) struct KeyWrites {
     /// All writes, sorted by key, then by session, then in program order.
     writes: Vec<Op>,
     /// All groups, sorted by key and then by session. A group's index here is its number.
@@ -64,9 +64,9 @@ pub struct KeyWrites {
 
 /// The writes of one session to one key. There is at least one.
 #[derive(Clone, Copy, Debug)]
-pub struct Group {
+pub(crate) struct Group {
     /// The number of the session that wrote them.
-    pub session: u32,
+    pub(crate) session: u32,
     /// `from..to` is the group's range in `KeyWrites::writes`.
     from: u32,
     to: u32,
@@ -74,7 +74,7 @@ pub struct Group {
 
 impl KeyWrites {
     /// Builds the index by sorting all writes.
-    pub fn of(reads_from: &ReadsFrom) -> KeyWrites {
+    pub(crate) fn of(reads_from: &ReadsFrom) -> KeyWrites {
         let mut writes: Vec<Op> = reads_from.ops().filter(|&op| reads_from.writes(op)).collect();
         // Operations are numbered session by session, so this also sorts by session and in program
         // order.
@@ -104,22 +104,22 @@ impl KeyWrites {
     }
 
     /// One group for each session that writes the key, ascending by session.
-    pub fn groups(&self, key: u32) -> &[Group] {
+    pub(crate) fn groups(&self, key: u32) -> &[Group] {
         &self.groups[self.group_numbers(key)]
     }
 
     /// How many groups there are over all keys. Groups are numbered from 0.
-    pub fn group_count(&self) -> usize {
+    pub(crate) fn group_count(&self) -> usize {
         self.groups.len()
     }
 
     /// The numbers of a key's groups, in the order of [`groups`](Self::groups).
-    pub fn group_numbers(&self, key: u32) -> Range<usize> {
+    pub(crate) fn group_numbers(&self, key: u32) -> Range<usize> {
         self.starts[key as usize] as usize..self.starts[key as usize + 1] as usize
     }
 
     /// The number of the group that a write belongs to.
-    pub fn group_of(&self, reads_from: &ReadsFrom, write: Op) -> usize {
+    pub(crate) fn group_of(&self, reads_from: &ReadsFrom, write: Op) -> usize {
         let key = reads_from.key(write);
         let session = reads_from.session_of(write) as u32;
         let offset = self.groups(key).partition_point(|group| group.session < session);
@@ -127,13 +127,18 @@ impl KeyWrites {
     }
 
     /// The writes of a group, in program order.
-    pub fn of_group(&self, group: &Group) -> &[Op] {
+    pub(crate) fn of_group(&self, group: &Group) -> &[Op] {
         &self.writes[group.from as usize..group.to as usize]
     }
 
     /// The last write of a group among the first `prefix` operations of its session; `None` if all
     /// its writes come later.
-    pub fn last_within(&self, reads_from: &ReadsFrom, group: &Group, prefix: u32) -> Option<Op> {
+    pub(crate) fn last_within(
+        &self,
+        reads_from: &ReadsFrom,
+        group: &Group,
+        prefix: u32,
+    ) -> Option<Op> {
         let writes = self.of_group(group);
         // The number of the first operation that is not in the prefix.
         let end = reads_from.session(group.session as usize).start + prefix;

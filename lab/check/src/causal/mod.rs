@@ -27,9 +27,9 @@
 //!
 //! They build on [`clocks`] and [`order`]. `unfold` finds the operations behind a derived edge.
 
-pub mod clocks;
-pub mod order;
-pub mod saturate;
+pub(crate) mod clocks;
+pub(crate) mod order;
+pub(crate) mod saturate;
 
 mod analysis;
 mod extra;
@@ -37,15 +37,15 @@ mod indexes;
 mod memory;
 mod patterns;
 mod session;
+pub(crate) mod shrink;
 mod unfold;
 pub(crate) mod violation;
 
 use crate::budget::Budget;
-use crate::explain::shrink;
 use crate::history::History;
 use crate::reads_from::{ReadsFrom, Undecidable};
 use crate::registers::timeouts;
-use crate::verdict::{Evidence, Exhausted, Level, Limit, Verdict};
+use crate::verdict::{Evidence, Exhausted, Limit, Property, Verdict};
 
 pub(crate) use analysis::Analysis;
 pub(crate) use patterns::{convergence, weak_causal};
@@ -54,9 +54,11 @@ use violation::BadPattern;
 
 /// The levels that this module checks, strong to weak: all levels of single operations except
 /// linearizability, sequential consistency and eventual consistency. They are cut out of
-/// `Level::ALL`, so that compilation fails if that list changes its length or its ends.
-pub const LEVELS: [Level; 8] = {
-    let [Level::Linearizable, Level::Sequential, levels @ .., Level::Eventual] = Level::ALL else {
+/// `Property::OPERATIONS`, so that compilation fails if that list changes its length or its ends.
+pub(crate) const LEVELS: [Property; 8] = {
+    let [Property::Linearizable, Property::Sequential, levels @ .., Property::Eventual] =
+        Property::OPERATIONS
+    else {
         panic!()
     };
     levels
@@ -67,7 +69,7 @@ impl Analysis<'_> {
     /// [`LEVELS`]. A read of a value that was never written violates every level.
     pub(crate) fn find(
         &self,
-        level: Level,
+        level: Property,
         budget: &Budget,
     ) -> Result<Option<BadPattern>, Exhausted> {
         // This comes first, because the checks below ignore a read of a value that nobody wrote.
@@ -77,13 +79,13 @@ impl Analysis<'_> {
         }
         // CCv and CM add patterns to those of CC, and their checks assume that CC holds.
         match level {
-            Level::Causal => Ok(weak_causal(self)),
-            Level::CausalConvergence => Ok(weak_causal(self).or_else(|| convergence(self))),
-            Level::CausalMemory => match weak_causal(self) {
+            Property::Causal => Ok(weak_causal(self)),
+            Property::CausalConvergence => Ok(weak_causal(self).or_else(|| convergence(self))),
+            Property::CausalMemory => match weak_causal(self) {
                 Some(pattern) => Ok(Some(pattern)),
                 None => memory::causal_memory(self, budget),
             },
-            Level::Pram => memory::pipelined(self, budget),
+            Property::Pram => memory::pipelined(self, budget),
             _ => {
                 // One pass judges all four session guarantees, so its result is kept.
                 let violations = self.session_violations.get_or_init(|| session::violations(self));
@@ -93,25 +95,13 @@ impl Analysis<'_> {
     }
 }
 
-/// Whether a history violates one of [`LEVELS`]. It prepares no evidence, so it suits tests, and
-/// the many trials in which operations are removed from a violation to shorten its evidence.
-///
-/// ```
-/// use synod_check::{budget::Budget, causal, generate::Script, verdict::Level};
-/// use synod_check::reads_from::ReadsFrom;
-///
-/// // Two processes see two concurrent writes in different orders. That is causal memory, but it is
-/// // not convergent.
-/// let history = Script::new()
-///     .write("p", "x", 1).read("p", "x", 2)
-///     .write("q", "x", 2).read("q", "x", 1)
-///     .history();
-/// let reads_from = ReadsFrom::of(&history).unwrap();
-/// let budget = Budget::default();
-/// assert_eq!(causal::violates(&reads_from, Level::CausalMemory, &budget), Ok(false));
-/// assert_eq!(causal::violates(&reads_from, Level::CausalConvergence, &budget), Ok(true));
-/// ```
-pub fn violates(reads_from: &ReadsFrom, level: Level, budget: &Budget) -> Result<bool, Exhausted> {
+/// Whether a history violates one of [`LEVELS`]. It prepares no evidence.
+#[cfg(test)]
+pub(crate) fn violates(
+    reads_from: &ReadsFrom,
+    level: Property,
+    budget: &Budget,
+) -> Result<bool, Exhausted> {
     let analysis = Analysis::of(reads_from, budget)?;
     Ok(analysis.find(level, budget)?.is_some())
 }
@@ -119,17 +109,7 @@ pub fn violates(reads_from: &ReadsFrom, level: Level, budget: &Budget) -> Result
 /// Checks CCv, CM, CC, PRAM and the four session guarantees, in this order. Each verdict comes with
 /// the name of its algorithm. All verdicts are unknown if the history does not show which write
 /// each read saw, or if the vector clocks do not fit into the budget's memory.
-///
-/// ```
-/// use synod_check::{budget::Budget, causal, generate::Script, verdict::Level};
-///
-/// let history = Script::new().write("p", "x", 1).read("p", "x", 0).history();
-/// let verdicts = causal::check(&history, &Budget::default());
-/// let (level, verdict, _) = &verdicts[4];
-/// assert_eq!(*level, Level::ReadYourWrites);
-/// assert_eq!(verdict.decided(), Some(false));
-/// ```
-pub fn check(history: &History, budget: &Budget) -> Vec<(Level, Verdict, String)> {
+pub(crate) fn check(history: &History, budget: &Budget) -> Vec<(Property, Verdict, String)> {
     let reads_from = match ReadsFrom::of(history) {
         Ok(reads_from) => reads_from,
         Err(reason) => {
@@ -153,7 +133,7 @@ pub fn check(history: &History, budget: &Budget) -> Vec<(Level, Verdict, String)
             // A marker makes the write depend on a read, which PRAM and the session guarantees
             // treat unlike the order of a session. These levels are decided if it makes no
             // difference whether the write is free of its session, or is fixed in it.
-            if level.implies(Level::Causal) {
+            if level.implies(Property::Causal) {
                 *verdict = forked.without_markers(exact.1, history);
             } else if verdict.decided() != strict.1.decided() && verdict.decided().is_some() {
                 let progress = "it depends on when a write that timed out took effect".to_string();
@@ -168,7 +148,7 @@ fn check_reads_from(
     history: &History,
     reads_from: &ReadsFrom,
     budget: &Budget,
-) -> Vec<(Level, Verdict, String)> {
+) -> Vec<(Property, Verdict, String)> {
     let analysis = match Analysis::of(reads_from, budget) {
         Ok(analysis) => analysis,
         Err(exhausted) => return all_unknown(&exhausted),
@@ -188,7 +168,7 @@ fn check_reads_from(
     verdicts
 }
 
-fn all_unknown(reason: &Exhausted) -> Vec<(Level, Verdict, String)> {
+fn all_unknown(reason: &Exhausted) -> Vec<(Property, Verdict, String)> {
     let unknown = |level| (level, Verdict::Unknown(reason.clone()), algorithm(level).to_string());
     LEVELS.into_iter().map(unknown).collect()
 }
@@ -208,13 +188,13 @@ pub(crate) fn holds(reads_from: &ReadsFrom) -> Verdict {
     }
 }
 
-fn algorithm(level: Level) -> &'static str {
+fn algorithm(level: Property) -> &'static str {
     match level {
-        Level::CausalConvergence => "bad patterns: acyclic causality and conflict",
-        Level::CausalMemory | Level::Pram => {
+        Property::CausalConvergence => "bad patterns: acyclic causality and conflict",
+        Property::CausalMemory | Property::Pram => {
             "bad patterns: happened-before saturation for each process"
         }
-        Level::Causal => "bad patterns: causality by vector clocks",
+        Property::Causal => "bad patterns: causality by vector clocks",
         _ => "session patterns by vector clocks",
     }
 }
@@ -223,7 +203,7 @@ fn algorithm(level: Level) -> &'static str {
 fn evidence(
     reads_from: &ReadsFrom,
     history: &History,
-    level: Level,
+    level: Property,
     pattern: BadPattern,
     budget: &Budget,
 ) -> Evidence {

@@ -12,8 +12,8 @@
 //! filled in topological order. Sorting takes linear time, and the clocks take `O(k)` for each edge
 //! in a history of k sessions.
 
-pub use crate::causal::extra::{Derived, Extra};
-pub use crate::causal::indexes::{Group, KeyWrites, Readers};
+pub(crate) use crate::causal::extra::{Derived, Extra};
+pub(crate) use crate::causal::indexes::{Group, KeyWrites, Readers};
 
 use crate::budget::Budget;
 use crate::causal::clocks::Clocks;
@@ -22,7 +22,7 @@ use crate::verdict::Exhausted;
 
 /// The operations and reads-from edges that a level considers, and the reads that it must explain.
 #[derive(Clone, Copy, Debug)]
-pub enum View<'a> {
+pub(crate) enum View<'a> {
     /// The whole history.
     Everything,
     /// For pipelined memory: all operations, but only the reads-from edges into one session. At
@@ -43,7 +43,7 @@ pub enum View<'a> {
 
 impl View<'_> {
     /// Whether an operation is a node of this view's graph.
-    pub fn contains(&self, reads_from: &ReadsFrom, op: Op) -> bool {
+    pub(crate) fn contains(&self, reads_from: &ReadsFrom, op: Op) -> bool {
         match self {
             View::Everything | View::Pipelined { .. } => true,
             View::Past { prefix, .. } => {
@@ -53,7 +53,7 @@ impl View<'_> {
     }
 
     /// The write that an operation read, if this view has that reads-from edge.
-    pub fn source(&self, reads_from: &ReadsFrom, op: Op) -> Option<Op> {
+    pub(crate) fn source(&self, reads_from: &ReadsFrom, op: Op) -> Option<Op> {
         match self {
             View::Pipelined { session } if reads_from.session_of(op) != *session => None,
             _ => reads_from.source_write(op),
@@ -62,7 +62,7 @@ impl View<'_> {
 
     /// Whether this view must explain the value that the read `op` returned. Edges are derived only
     /// from such reads.
-    pub fn explains(&self, reads_from: &ReadsFrom, op: Op) -> bool {
+    pub(crate) fn explains(&self, reads_from: &ReadsFrom, op: Op) -> bool {
         match self {
             View::Everything => true,
             View::Pipelined { session } | View::Past { session, .. } => {
@@ -77,7 +77,7 @@ impl View<'_> {
 /// Returns `None` if the graph has a cycle. Then `order` lacks the operations on or after a cycle,
 /// and [`cycle`] finds one. Operations are placed in the order in which they become ready, so the
 /// sessions are interleaved.
-pub fn topological(
+pub(crate) fn topological(
     reads_from: &ReadsFrom,
     readers: &Readers,
     extra: &Extra,
@@ -133,11 +133,11 @@ pub fn topological(
 
 /// The clocks of the causal order, and all operations in a topological order. If causality is
 /// cyclic, the error holds the operations that [`topological`] could place.
-pub type CausalOrder = Result<(Clocks, Vec<Op>), Vec<Op>>;
+pub(crate) type CausalOrder = Result<(Clocks, Vec<Op>), Vec<Op>>;
 
 /// Computes the causal order. Fails if its clocks would not fit into the budget's memory. A cycle
 /// is a fact about the history and no failure, so it is returned as `Ok(Err(..))`.
-pub fn causal_clocks(
+pub(crate) fn causal_clocks(
     reads_from: &ReadsFrom,
     readers: &Readers,
     budget: &Budget,
@@ -156,7 +156,7 @@ pub fn causal_clocks(
 }
 
 /// Joins the clocks of an operation's predecessors into its own. Returns whether its clock grew.
-pub fn advance(
+pub(crate) fn advance(
     reads_from: &ReadsFrom,
     extra: &Extra,
     view: View,
@@ -179,7 +179,7 @@ pub fn advance(
 ///
 /// Each operation comes before the next, and the last before the first. Of consecutive operations
 /// of one session, only the first and the last are listed.
-pub fn cycle(reads_from: &ReadsFrom, extra: &Extra, view: View, placed: &[Op]) -> Vec<Op> {
+pub(crate) fn cycle(reads_from: &ReadsFrom, extra: &Extra, view: View, placed: &[Op]) -> Vec<Op> {
     const NOT_ON_PATH: u32 = u32::MAX;
     // An operation is stuck if it is in the view and could not be placed.
     let is_placed = flags(reads_from, placed);

@@ -38,7 +38,7 @@ use crate::verdict::Exhausted;
 
 /// Which of the two rules are applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rules {
+pub(crate) enum Rules {
     /// Only the rule for earlier writes. It suffices to decide the reads of one session.
     EarlierWrites,
     /// The rules for earlier and for later writes.
@@ -46,18 +46,18 @@ pub enum Rules {
 }
 
 /// The state and the result of a saturation. It can be run for several views in turn.
-pub struct Saturation<'a> {
+pub(crate) struct Saturation<'a> {
     reads_from: &'a ReadsFrom,
     readers: &'a Readers,
     key_writes: &'a KeyWrites,
     /// The edges that the last run derived.
-    pub extra: Extra,
+    pub(crate) extra: Extra,
     /// The clocks of the order so far. They are exact only after [`Ending::Consistent`].
-    pub clocks: Clocks,
+    pub(crate) clocks: Clocks,
     /// The order in which the last pass visited the operations.
-    pub order: Vec<Op>,
+    pub(crate) order: Vec<Op>,
     /// How many passes the last run took.
-    pub passes: u32,
+    pub(crate) passes: u32,
     /// For each operation, whether a new edge has grown its clock since the rules were last applied
     /// to it. It is true at the start of a run, so that the first pass applies them everywhere.
     has_grown: Vec<bool>,
@@ -69,7 +69,7 @@ pub struct Saturation<'a> {
 
 /// How a saturation ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub(crate) enum Ending {
     /// There is no cycle, and the last pass derived nothing new.
     Consistent,
     /// A cycle: each operation must come before the next, and the last before the first.
@@ -85,7 +85,7 @@ pub enum Ending {
 
 impl<'a> Saturation<'a> {
     /// Prepares a saturation. Fails if its clocks would not fit into the budget's memory.
-    pub fn new(
+    pub(crate) fn new(
         reads_from: &'a ReadsFrom,
         readers: &'a Readers,
         key_writes: &'a KeyWrites,
@@ -106,7 +106,12 @@ impl<'a> Saturation<'a> {
     }
 
     /// Saturates the order of a view. The edges and clocks of an earlier run are discarded.
-    pub fn run(&mut self, view: View, rules: Rules, budget: &Budget) -> Result<Ending, Exhausted> {
+    pub(crate) fn run(
+        &mut self,
+        view: View,
+        rules: Rules,
+        budget: &Budget,
+    ) -> Result<Ending, Exhausted> {
         let reads_from = self.reads_from;
         self.extra.clear();
         self.clocks.clear();

@@ -32,7 +32,7 @@ use crate::causal::analysis::{Analysis, SessionViolations};
 use crate::causal::patterns::{StaleRead, causal_path, cyclic_causality, overwritten};
 use crate::causal::violation::{BadPattern, Step};
 use crate::reads_from::{Op, ReadsFrom, Source};
-use crate::verdict::{Level, Why};
+use crate::verdict::{Property, Why};
 
 /// Judges all four guarantees in one pass over the reads of each session.
 pub(super) fn violations(analysis: &Analysis) -> SessionViolations {
@@ -41,19 +41,21 @@ pub(super) fn violations(analysis: &Analysis) -> SessionViolations {
     // To leave a process again, a causal cycle must lead from a read to a later write of that
     // process. Only writes follow reads is about that order.
     if let Err(placed) = &analysis.causal {
-        violations.insert(Level::WritesFollowReads, cyclic_causality(reads_from, placed));
+        violations.insert(Property::WritesFollowReads, cyclic_causality(reads_from, placed));
     }
     let mut process = Process::new(analysis);
     for session in 0..reads_from.sessions() {
         process.start_session(session);
         for read in reads_from.session(session).filter(|&op| reads_from.reads(op)) {
             process.learn_from(read);
-            keep_first(&mut violations, Level::ReadYourWrites, || process.misses_own_write(read));
-            keep_first(&mut violations, Level::MonotonicWrites, || process.skips_write(read));
-            keep_first(&mut violations, Level::MonotonicReads, || {
+            keep_first(&mut violations, Property::ReadYourWrites, || {
+                process.misses_own_write(read)
+            });
+            keep_first(&mut violations, Property::MonotonicWrites, || process.skips_write(read));
+            keep_first(&mut violations, Property::MonotonicReads, || {
                 process.reads_older_value(read).or_else(|| process.returns_to_value(read))
             });
-            keep_first(&mut violations, Level::WritesFollowReads, || process.misses_cause(read));
+            keep_first(&mut violations, Property::WritesFollowReads, || process.misses_cause(read));
             process.remember(read);
         }
     }
@@ -63,7 +65,7 @@ pub(super) fn violations(analysis: &Analysis) -> SessionViolations {
 /// Runs `find` and records its pattern, unless the guarantee is known to be violated already.
 fn keep_first(
     violations: &mut SessionViolations,
-    guarantee: Level,
+    guarantee: Property,
     find: impl FnOnce() -> Option<BadPattern>,
 ) {
     if !violations.contains_key(&guarantee)

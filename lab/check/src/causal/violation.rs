@@ -1,7 +1,7 @@
 //! The form in which the causal and sequential checks report a violation.
 //!
 //! The operations of a bad pattern are numbered as in a
-//! [`ReadsFrom`](crate::reads_from::ReadsFrom). [`shrink`](crate::explain::shrink) removes the
+//! [`ReadsFrom`](crate::reads_from::ReadsFrom). [`shrink`](crate::causal::shrink) removes the
 //! operations that the violation does not need, and translates the rest into evidence about the
 //! history.
 

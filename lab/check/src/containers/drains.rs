@@ -16,7 +16,7 @@ use super::checked::Checked;
 use super::element::Container;
 use super::queue_order::{Item, NO_SUCCESSOR};
 use crate::builder::are_one_call;
-use crate::explain::words;
+use crate::describe::words;
 use crate::history::{Call, History, Time};
 
 /// The order of the takes within each drain. Takes are named by their positions in the history.

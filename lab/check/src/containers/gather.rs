@@ -11,7 +11,7 @@ use hashbrown::HashMap;
 use super::checked::Checked;
 use super::element::{Container, Element, NEVER_TAKEN};
 use super::interval::Interval;
-use crate::explain::words;
+use crate::describe::words;
 use crate::history::{Call, History, NEVER, Outcome, Reply, Value};
 
 /// The put of a value, and the take that returned the value.

@@ -16,7 +16,7 @@ use super::cover::{GrowingCover, covering_chain};
 use super::element::{Container, Element, operations_of};
 use super::interval::Interval;
 use super::sentences::{DEPENDS_ON_UNKNOWN_TAKES, not_empty, values_in_turn};
-use crate::explain::words;
+use crate::describe::words;
 use crate::history::{History, Time};
 use crate::model::priority_of;
 

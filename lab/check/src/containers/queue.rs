@@ -22,7 +22,7 @@ use super::interval::Interval;
 use super::queue_order::{self, Item};
 use super::sentences::{not_empty, out_of_turn, values_in_turn};
 use crate::builder::are_one_call;
-use crate::explain::words;
+use crate::describe::words;
 use crate::history::{History, ModelKind, Time};
 use crate::sort;
 
@@ -320,7 +320,7 @@ impl Queue<'_> {
 #[cfg(test)]
 mod tests {
     use crate::containers::{self, Checked};
-    use crate::formats::{Options, read_all};
+    use crate::formats::Reader;
 
     /// The sentence and the number of cited operations, for events as process, type, function and
     /// value.
@@ -329,7 +329,7 @@ mod tests {
         for (process, kind, f, value) in events {
             text += &format!("{{:process {process}, :type :{kind}, :f :{f}, :value {value}}}\n");
         }
-        let history = read_all(text.as_bytes(), "queue", &Options::default()).unwrap().remove(0);
+        let history = Reader::default().read_all(text.as_bytes(), "queue").unwrap().remove(0);
         let all: Vec<u32> = (0..history.operations.len() as u32).collect();
         let Checked::Impossible(found) = containers::judge(&history, &all) else {
             panic!("no violation");

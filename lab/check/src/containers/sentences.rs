@@ -1,7 +1,7 @@
 //! The sentences that explain violations which several kinds of container have in common.
 
 use super::element::Element;
-use crate::explain::words;
+use crate::describe::words;
 use crate::history::History;
 
 /// Why the fast check of a stack or a priority queue gives up: the history would be a violation if

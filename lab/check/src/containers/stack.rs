@@ -20,7 +20,7 @@ use super::interval::Interval;
 use super::max_tree::MaxTree;
 use super::sentences::{DEPENDS_ON_UNKNOWN_TAKES, not_empty, out_of_turn};
 use super::stack_order::{self, Step};
-use crate::explain::words;
+use crate::describe::words;
 use crate::history::{History, Time};
 use crate::sort;
 

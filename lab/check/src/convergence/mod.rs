@@ -14,10 +14,9 @@ mod object;
 mod sets;
 
 use self::object::Object;
-use crate::explain::words::quoted;
+use crate::describe::words::quoted;
 use crate::history::{Clock, History, Key, ModelKind, Time};
-use crate::reading::is_single_object;
-use crate::verdict::{Evidence, Exhausted, Level, Limit, Report, Verdict};
+use crate::verdict::{Evidence, Exhausted, Limit, Property, Report, Verdict};
 
 /// The name under which a report lists this check.
 pub(crate) const ALGORITHM: &str = "final reads";
@@ -75,7 +74,7 @@ pub(crate) fn no_lost_adds(history: &History, report: &Report) -> Verdict {
     const NO_READ: &str = "no read succeeded after an add";
     // A linearizable set loses nothing. But an empty last read would not show that the set keeps
     // anything, so that still makes the verdict unknown.
-    if report.decided(Level::Linearizable) == Some(true) {
+    if report.implied(Property::Linearizable) == Some(true) {
         return judge_each_key(history, NO_READ, sets::check_last_read_is_not_empty);
     }
     if let Some(evidence) = sets::duplicate_member(history) {
@@ -113,7 +112,7 @@ fn judge_each_key(
             Some(Verdict::Holds(_)) => {}
             Some(unknown @ Verdict::Unknown(_)) => worst = unknown,
             None => {
-                let progress = if is_single_object(history) {
+                let progress = if history.is_single_object() {
                     why_unknown.into()
                 } else {
                     format!("key {}: {why_unknown}", quoted(history.key(key)))

@@ -6,9 +6,8 @@
 //! follow the last update is not enough: the store needs time to converge, and only the mark or the
 //! last place suggests that the test has waited for that.
 
-use crate::explain::words::quoted;
+use crate::describe::words::quoted;
 use crate::history::{Call, History, Key, Operation, Outcome, Process, Reply, Time};
-use crate::reading::is_single_object;
 
 pub(super) type Map<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;
 
@@ -78,7 +77,7 @@ fn end_of_update(operation: &Operation) -> Option<Time> {
 
 /// Words such as " of key 7". They are empty if the history has only one, unnamed object.
 pub(super) fn of_key(history: &History, key: Key) -> String {
-    if is_single_object(history) {
+    if history.is_single_object() {
         return String::new();
     }
     format!(" of key {}", quoted(history.key(key)))

@@ -14,8 +14,8 @@
 use std::collections::BTreeSet;
 
 use super::object::{Map, Object, of_key};
+use crate::describe::words::quoted;
 use crate::evidence::{evidence, who};
-use crate::explain::words::quoted;
 use crate::history::{Call, History, NEVER, Operation, Outcome, Reply, Value};
 use crate::verdict::{Evidence, Verdict};
 

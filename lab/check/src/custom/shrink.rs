@@ -26,10 +26,10 @@ use hashbrown::HashSet;
 
 use super::{Operations, entry};
 use crate::budget::Budget;
-use crate::explain::reduce::{WorkLimit, remove_chunks, without};
 use crate::history::Time;
 use crate::linearizable::search::{Entry, Search, search};
 use crate::model::Model;
+use crate::reduce::{WorkLimit, remove_chunks, without};
 use crate::sort;
 
 /// Search steps for each trial with a smaller history. A trial that needs more is rejected.

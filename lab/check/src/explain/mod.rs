@@ -2,37 +2,33 @@
 //!
 //! An explanation has a *headline*, which is one sentence; the *cited* operations, which prove the
 //! violation; and the *steps* of the contradiction, each of which puts one operation before
-//! another. A checker supplies *suspects*: a few operations that take part in a contradiction. A
-//! *pattern* is a common way to be wrong that has a sentence of its own, such as a stale read. A
-//! *trial* is a check of what remains after a removal. This file lays them out as text. The other
-//! modules supply the parts:
+//! another. A *trial* is a check of what remains after a removal. This file lays them out as text.
+//! The other modules supply the parts:
 //!
-//! - [`shrink`] finds the operations for causal levels and sequential consistency, and [`piece`]
-//!   for linearizability where only a search could decide it.
-//! - `summary` chooses the headline. For linearizability, `sentence` finds the wrong operation with
-//!   `register` and `set`; for weaker levels, `causal` does.
+//! - `piece` finds the operations for linearizability, where only a search could decide it.
+//! - `summary` chooses the headline, and `report` the sentence and the violation for a whole report.
+//! - `isolation` names the levels of transactions.
 //! - [`words`] puts operations, keys and values into words.
 
-mod causal;
-mod description;
+mod isolation;
 mod needed_writes;
-pub mod piece;
-pub(crate) mod reduce;
-mod register;
-pub(crate) mod sentence;
-mod set;
-pub mod shrink;
-pub(crate) mod summary;
+mod piece;
+mod report;
+mod summary;
 mod units;
-pub mod words;
 
 use std::fmt::Write as _;
 
+pub use self::isolation::{branch, next as nearest_isolation_violation};
+pub use self::piece::narrowed;
+pub use self::report::{explanation, in_brief};
 pub use self::summary::headline;
 use crate::budget::Budget;
-use crate::history::{Call, History, NEVER, Operation};
-use crate::transactions::{self, is_transactional};
-use crate::verdict::{Edge, Evidence, Finding, Level, Report, Verdict, Why};
+pub use crate::describe::words;
+use crate::history::{Call, History, NEVER, Operation, is_transactional};
+use crate::transactions;
+pub use crate::transactions::anomaly::Anomaly;
+use crate::verdict::{Edge, Evidence, Finding, Property, Report, Verdict, Why};
 
 /// How many operations and steps are spelt out. The rest are counted, so that evidence which could
 /// not be shrunk does not flood the terminal.
@@ -40,81 +36,72 @@ const LINES_MAX: usize = 24;
 
 /// A finding in words: one line if the level holds or is unknown; the contradiction, the operations
 /// and the steps if it is violated.
-///
-/// ```
-/// use std::time::Duration;
-/// use synod_check::{budget::Budget, explain, generate::Script, sequential};
-/// use synod_check::verdict::{Finding, Level};
-///
-/// let history = Script::new()
-///     .write("2", "x", 1).write("2", "x", 2)
-///     .read("4", "x", 2).read("4", "x", 1)
-///     .history();
-/// let (verdict, algorithm) = sequential::check(&history, &Budget::default());
-/// let finding = Finding { level: Level::Sequential, verdict, algorithm, elapsed: Duration::ZERO };
-/// let text = explain::explain(&history, &finding);
-/// assert!(text.starts_with("Not sequentially consistent: process 4 read x=1"));
-/// ```
-pub fn explain(history: &History, finding: &Finding) -> String {
-    explain_within(history, finding, &Budget::default())
-}
-
-/// Like [`explain`], but the search for a small counter-example stops at the deadline of `budget`.
-pub(crate) fn explain_within(history: &History, finding: &Finding, budget: &Budget<'_>) -> String {
-    let title = capitalized(finding.level.title_in(history.model));
+/// The search for a small counter-example stops at the deadline of `budget`.
+pub fn explain(history: &History, finding: &Finding, budget: &Budget<'_>) -> String {
+    let title = capitalized(finding.property.title_in(history.model));
     match &finding.verdict {
         Verdict::Holds(_) => format!("{title}: holds ({}).\n", finding.algorithm),
         Verdict::Unknown(exhausted) => {
             format!("{title}: unknown ({}): {}.\n", exhausted.limit.name(), exhausted.progress)
         }
+        // Only a model has the terms in which a violated level is described.
+        Verdict::Violated(evidence) if !finding.property.is_level() => {
+            describe(history, &format!("Violates {}", finding.property.title()), evidence)
+        }
+        Verdict::Violated(evidence) if !history.has_model() => {
+            describe(history, &format!("Not {}", finding.property.title()), evidence)
+        }
         // A search for a linearization reports only where it got stuck. `narrowed` then looks for a
         // few operations that show the violation by themselves. It returns `None` if the checker's
         // evidence needs no improvement, or cannot be improved.
         Verdict::Violated(evidence) => {
-            let narrowed = piece::narrowed_within(history, finding.level, evidence, budget);
-            violated(history, finding.level, narrowed.as_ref().unwrap_or(evidence))
+            let narrowed = piece::narrowed(history, finding.property, evidence, budget);
+            violated(history, finding.property, narrowed.as_ref().unwrap_or(evidence))
         }
     }
 }
 
-/// The verdict on a history in one sentence: it is linearizable, or why it is not.
-///
-/// ```
-/// use synod_check::{budget::Budget, explain, formats, ladder};
-///
-/// let text = r#"
-/// {"process":0,"f":"write","value":1,"start":0,"end":10}
-/// {"process":0,"f":"write","value":2,"start":20,"end":30}
-/// {"process":1,"f":"read","value":1,"start":40,"end":50}
-/// "#;
-/// let options = formats::Options::default();
-/// let history = formats::read_all(text.as_bytes(), "stale", &options).unwrap().remove(0);
-/// let report = ladder::check(&history, &Budget::default());
-/// let brief = explain::in_brief(&history, &report);
-/// assert_eq!(brief, "not linearizable: process 1 read 1 after 2 had replaced it");
-/// ```
-pub fn in_brief(history: &History, report: &Report) -> String {
+/// The text for a violation: `heading`, the reason, and one line for each operation of the
+/// evidence. That line has the operation's ID and line number, by which the user finds it in the
+/// input.
+fn describe(history: &History, heading: &str, evidence: &Evidence) -> String {
+    let mut out = format!("{heading}: {}.\n", evidence.reason);
+    let shown = evidence.operations.len();
+    // Writing to a string cannot fail.
+    _ = writeln!(out, "  Operations ({shown} of {}):", history.operations.len());
+    for &position in &evidence.operations {
+        let operation = &history.operations[position as usize];
+        let who = words::who(history, operation);
+        let did = words::did(history, operation);
+        _ = writeln!(out, "    {who} {did}   (id {}, line {})", operation.id, operation.line);
+    }
+    out
+}
+
+/// The verdict on the levels in one sentence.
+fn levels_in_brief(history: &History, report: &Report) -> String {
     if is_transactional(history.model) {
-        return transactions::brief(history, report);
+        return isolation::brief(history, report);
     }
     // Findings run from strong to weak, so this names the strongest level that is violated. Some
     // levels have another name for transactions, which `title_in` knows. Transactions were handled
     // above, so `title` suffices from here on.
     for finding in &report.findings {
         if let Verdict::Violated(evidence) = &finding.verdict {
-            let narrowed = piece::narrowed(history, finding.level, evidence);
-            let sentence = headline(history, finding.level, narrowed.as_ref().unwrap_or(evidence));
-            return format!("not {}: {sentence}", finding.level.title());
+            let narrowed = piece::narrowed(history, finding.property, evidence, &Budget::default());
+            let sentence =
+                headline(history, finding.property, narrowed.as_ref().unwrap_or(evidence));
+            return format!("not {}: {sentence}", finding.property.title());
         }
     }
     // No level is violated. Name the strongest that holds, or else say why the strongest level is
     // unknown.
     let holds = |finding: &&Finding| matches!(finding.verdict, Verdict::Holds(_));
     if let Some(strongest) = report.findings.iter().find(holds) {
-        return strongest.level.title().to_string();
+        return strongest.property.title().to_string();
     }
     match report.findings.first() {
-        Some(Finding { level, verdict: Verdict::Unknown(exhausted), .. }) => {
+        Some(Finding { property: level, verdict: Verdict::Unknown(exhausted), .. }) => {
             format!("whether it is {} is unknown: {}", level.title(), exhausted.progress)
         }
         // Every finding is unknown by now, so only a report without findings gets here.
@@ -142,7 +129,7 @@ pub(crate) fn in_reading_order(evidence: &Evidence) -> Vec<Edge> {
 }
 
 /// The whole explanation of a violation: headline, operations and steps.
-fn violated(history: &History, level: Level, evidence: &Evidence) -> String {
+fn violated(history: &History, level: Property, evidence: &Evidence) -> String {
     let sentence = headline(history, level, evidence);
     let mut out = format!("Not {}: {sentence}.\n", level.title_in(history.model));
     // The checker's own reason, such as the name of a bad pattern, unless the headline has it.
@@ -214,14 +201,6 @@ fn operation_line(history: &History, operation: &Operation) -> String {
 ///
 /// Unless the history has transactions, the result is empty if the edge has a position outside the
 /// history. No checker produces such an edge, but a caller can build one.
-///
-/// ```
-/// use synod_check::{explain, generate::Script, verdict::{Edge, Why}};
-///
-/// let history = Script::new().write("2", "x", 1).read("4", "x", 1).history();
-/// let edge = Edge { before: 0, after: 1, why: Why::ReadsFrom };
-/// assert_eq!(explain::step(&history, &edge), "process 4 read x=1 from process 2's write of x=1");
-/// ```
 pub fn step(history: &History, edge: &Edge) -> String {
     if is_transactional(history.model) {
         return transactions::step(history, edge);

@@ -13,14 +13,13 @@
 
 use crate::budget::Budget;
 use crate::history::{Call, History, ModelKind, NEVER, Operation, Outcome, Reply, Time};
-use crate::linearizable;
-use crate::sort;
-use crate::verdict::{Evidence, Level, Verdict};
+use crate::verdict::{Evidence, Property, Verdict};
+use crate::{linearizable, sort};
 
 use super::needed_writes::{needed_value, with_needed_writes};
-use super::reduce::{WorkLimit, remove_chunks, without};
-use super::sentence;
 use super::units::Units;
+use crate::describe::sentence;
+use crate::reduce::{WorkLimit, remove_chunks, without};
 
 /// Search steps for each trial; a piece that needs more is not tried further. Such a trial counts
 /// as not violating, so the operations that it left out stay in the piece.
@@ -31,7 +30,7 @@ const STEPS_MAX: u64 = 200_000;
 const PAIRS_MAX: usize = 2000;
 
 /// Histories with more operations are not cut down: a trial is a whole check.
-pub const OPERATIONS_MAX: usize = 20_000;
+const OPERATIONS_MAX: usize = 20_000;
 
 /// How many operations all the trial checks together may look at. It trades the time that an
 /// explanation takes against the size of its piece.
@@ -41,18 +40,14 @@ const WORK_MAX: usize = 4_000_000;
 /// Returns `None` for other levels, if the evidence suffices already, or if no piece was found.
 ///
 /// This costs some hundred checks of ever shorter histories, so it is done only for explanations.
-pub fn narrowed(history: &History, level: Level, evidence: &Evidence) -> Option<Evidence> {
-    narrowed_within(history, level, evidence, &Budget::default())
-}
-
-/// Like [`narrowed`], but stops at the deadline of `budget`.
-pub fn narrowed_within(
+/// It stops at the deadline of `budget`.
+pub fn narrowed(
     history: &History,
-    level: Level,
+    level: Property,
     evidence: &Evidence,
     budget: &Budget<'_>,
 ) -> Option<Evidence> {
-    if level != Level::Linearizable || evidence.sufficient || budget.has_expired() {
+    if level != Property::Linearizable || evidence.sufficient || budget.has_expired() {
         return None;
     }
     // If the keys were judged separately, only the key that failed matters.
@@ -183,28 +178,6 @@ fn smallest_of_units(
 ///
 /// `end` is a time by which the violation has most likely happened. Shrinking starts from the
 /// operations that were called until then, if those violate.
-///
-/// ```
-/// use synod_check::{brute, explain::piece, generate::Script, history::History, verdict::Level};
-///
-/// let history = Script::new()
-///     .write("p", "x", 1).at(0, 1)
-///     .write("p", "x", 2).at(2, 3)
-///     .read("q", "x", 2).at(4, 5)
-///     .read("q", "x", 1).at(6, 7)
-///     .history();
-/// let mut violates = |part: &History| brute::holds(part, Level::Linearizable) == Some(false);
-/// // That q read 2 in between is not needed.
-/// assert_eq!(piece::smallest(&history, 8, &mut violates), Some(vec![0, 1, 3]));
-/// ```
-pub fn smallest(
-    history: &History,
-    end: Time,
-    violates: &mut dyn FnMut(&History) -> bool,
-) -> Option<Vec<u32>> {
-    smallest_of_registers(history, end, &WorkLimit::new(WORK_MAX, &Budget::default()), violates)
-}
-
 fn smallest_of_registers(
     history: &History,
     end: Time,
@@ -294,7 +267,7 @@ fn violating_prefix(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::generate::Script;
+    use crate::referees::generate::Script;
 
     /// The comparison may have failed because of the write of 2, which a cut at time 4 would drop.
     #[test]

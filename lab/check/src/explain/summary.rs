@@ -4,23 +4,13 @@
 //! evidence's `reason`. Others only name a pattern there, such as "WriteCORead", and then the
 //! headline is built from the cited operations.
 
-use super::{causal, sentence, words};
+use crate::describe::{causal, sentence, words};
 use crate::history::{History, ModelKind, is_local, is_transactional};
 use crate::transactions::anomaly::Anomaly;
-use crate::verdict::{Edge, Evidence, Level, Why};
+use crate::verdict::{Edge, Evidence, Property, Why};
 
 /// The contradiction in one sentence, without a capital or a full stop.
-///
-/// ```
-/// use synod_check::{budget::Budget, causal, explain, generate::Script, verdict::Verdict};
-///
-/// let history = Script::new().write("2", "x", 1).read("2", "x", 0).history();
-/// let (level, verdict, _) = causal::check(&history, &Budget::default()).swap_remove(4);
-/// let Verdict::Violated(evidence) = verdict else { unreachable!() };
-/// let headline = explain::headline(&history, level, &evidence);
-/// assert_eq!(headline, "process 2 read x=0 after its own write of x=1");
-/// ```
-pub fn headline(history: &History, level: Level, evidence: &Evidence) -> String {
+pub fn headline(history: &History, level: Property, evidence: &Evidence) -> String {
     if !reason_is_sentence(history, level, evidence)
         && let Some(sentence) = from_operations(history, level, evidence)
     {
@@ -38,7 +28,7 @@ pub fn headline(history: &History, level: Level, evidence: &Evidence) -> String 
 }
 
 /// Whether the checker wrote its reason for this very violation, instead of naming a pattern.
-fn reason_is_sentence(history: &History, level: Level, evidence: &Evidence) -> bool {
+fn reason_is_sentence(history: &History, level: Property, evidence: &Evidence) -> bool {
     // The checkers of transactions write whole sentences. They also judge transactions with one
     // access each, which a history stores as operations on registers. The model does not reveal
     // that case, but the reason does: it ends with the name of an anomaly.
@@ -49,8 +39,8 @@ fn reason_is_sentence(history: &History, level: Level, evidence: &Evidence) -> b
     // needs a *local* model, in which each operation touches one key. For eventual consistency,
     // only sets and counters have such checkers.
     let is_judged_by_object = match level {
-        Level::Linearizable => is_local(history.model),
-        Level::Eventual => matches!(history.model, ModelKind::Set | ModelKind::Counter),
+        Property::Linearizable => is_local(history.model),
+        Property::Eventual => matches!(history.model, ModelKind::Set | ModelKind::Counter),
         _ => false,
     };
     if !is_judged_by_object {
@@ -77,12 +67,12 @@ fn mentions(reason: &str, who: &str) -> bool {
 
 /// Builds a sentence from the cited operations and the steps of the evidence. Returns `None` if
 /// they have no known shape.
-fn from_operations(history: &History, level: Level, evidence: &Evidence) -> Option<String> {
+fn from_operations(history: &History, level: Property, evidence: &Evidence) -> Option<String> {
     let cited = &evidence.operations[..];
     // Eventual consistency cites two reads that disagree, although each was the last read of its
     // process, and was called after all writes had completed. Its checkers for sets and counters
     // cite other operations, but write their own sentences, and so never get here.
-    if level == Level::Eventual
+    if level == Property::Eventual
         && let &[one, other] = cited
     {
         let one = final_read(history, one);

@@ -18,8 +18,8 @@
 
 use hashbrown::{HashMap, HashSet};
 
-use super::reduce::{WorkLimit, remove_chunks};
 use crate::history::{Call, History, ModelKind, Operation, Outcome, Reply, Value};
+use crate::reduce::{WorkLimit, remove_chunks};
 
 /// Groups of operations, by position in the history, that can only be removed as a whole.
 pub(super) struct Units {

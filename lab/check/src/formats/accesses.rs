@@ -292,8 +292,8 @@ fn register_reply(reply: &Reply) -> Reply {
 
 #[cfg(test)]
 mod tests {
-    use crate::explain::words;
-    use crate::formats::{self, Options};
+    use crate::describe::words;
+    use crate::formats::{Options, Reader};
 
     /// In a history with lists and registers, a read of nil is an empty list only for a list.
     #[test]
@@ -303,8 +303,7 @@ mod tests {
             {:process 0 :type :ok :f :txn :value [[:r :x nil] [:r :z nil]]}
             {:process 0 :type :invoke :f :txn :value [[:append :x 1] [:w :z 2]]}
             {:process 0 :type :ok :f :txn :value [[:append :x 1] [:w :z 2]]}";
-        let history =
-            formats::read_all(text.as_bytes(), "mixed", &Options::default()).unwrap().remove(0);
+        let history = Reader::default().read_all(text.as_bytes(), "mixed").unwrap().remove(0);
         let reads = words::did(&history, &history.operations[0]);
         assert!(reads.contains("x=[]") && !reads.contains("z=[]"), "{reads}");
     }
@@ -313,7 +312,7 @@ mod tests {
     fn an_append_is_not_converted_to_a_read() {
         use crate::history::{Access, AccessKind, Call, Value};
 
-        let mut history = crate::generate::Script::new().write("p", "x", 1).history();
+        let mut history = crate::referees::generate::Script::new().write("p", "x", 1).history();
         let append =
             Access { key: history.operations[0].key, kind: AccessKind::Append(Value::NIL) };
         history.operations[0].call = Call::Txn(vec![append].into());
@@ -340,7 +339,7 @@ mod tests {
                     "{{:process 0 :type :invoke :f :txn :value [[:w :x {written}] [:r :x nil] {other}]}}
                      {{:process 0 :type :ok :f :txn :value [[:w :x {written}] [:r :x {read}] {other}]}}"
                 );
-                let histories = formats::read_all(text.as_bytes(), "test", &Options::default());
+                let histories = Reader::default().read_all(text.as_bytes(), "test");
                 let history = histories.unwrap().remove(0);
                 let Some(Reply::Txn(accesses)) = history.operations[0].reply() else { panic!() };
                 let (AccessKind::Write(wrote), AccessKind::Read(Some(saw))) =
@@ -365,8 +364,7 @@ mod tests {
             {:process 0 :type :ok :f :txn :value [[:r :x #{1}] [:r :z #{2 1}]]}
             {:process 0 :type :invoke :f :read :key :z :value nil}
             {:process 0 :type :ok :f :read :key :z :value #{1 2}}";
-        let history =
-            formats::read_all(text.as_bytes(), "mixed", &Options::default()).unwrap().remove(0);
+        let history = Reader::default().read_all(text.as_bytes(), "mixed").unwrap().remove(0);
         let verdict = crate::linearizable::check(&history, &crate::budget::Budget::default()).0;
         assert_eq!(verdict.decided(), Some(true));
     }
@@ -380,7 +378,7 @@ mod tests {
                 text += &format!("{{:process 0 :type :{event} :f :txn :value {value}}}\n");
             }
         }
-        formats::read_all(text.as_bytes(), "test", options).unwrap().remove(0)
+        Reader::new(options.clone()).read_all(text.as_bytes(), "test").unwrap().remove(0)
     }
 
     #[test]

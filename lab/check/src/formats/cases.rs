@@ -18,15 +18,14 @@ use super::lines::{self, LineBuffer};
 use super::options::{Format, ReadPlan};
 use super::split::{Piece, Splitter};
 use crate::builder::Builder;
-use crate::history::ModelKind;
-use crate::recording::Recording;
+use crate::history::{History, ModelKind};
 
 /// Passes the histories of an input to `sink` one by one.
 pub(super) fn read(
     input: impl BufRead,
     name: &str,
     plan: &ReadPlan<'_>,
-    sink: &mut dyn FnMut(Recording),
+    sink: &mut dyn FnMut(History),
 ) -> Result<(), ImportError> {
     let format = Format::Cases.name();
     let mut splitter = Splitter::new(input, Notation::Json, format);

@@ -20,8 +20,7 @@ use super::form::{Form, Malformed, Notation, datum, parse};
 use super::options::{Format, Options};
 use super::sessions::{Sessions, Transaction, Verb};
 use super::split::Splitter;
-use crate::history::{Access, Datum};
-use crate::recording::Recording;
+use crate::history::{Access, Datum, History};
 
 const EXPECTED_EVENT: &str = "an event {\"write\": true or false, \"variable\": .., \
     \"value\": ..}, or {\"Write\"|\"Read\": {\"variable\": .., \"version\": ..}}";
@@ -32,7 +31,7 @@ pub(super) fn read(
     input: impl BufRead,
     name: &str,
     options: &Options,
-    sink: &mut dyn FnMut(Recording),
+    sink: &mut dyn FnMut(History),
 ) -> Result<(), ImportError> {
     let format = Format::Dbcop.name();
     let mut splitter = Splitter::new(input, Notation::Json, format);

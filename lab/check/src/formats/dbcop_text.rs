@@ -16,8 +16,7 @@ use super::encoding::NOT_UTF8;
 use super::error::{ImportError, Place};
 use super::options::{Format, OPERATIONS_MAX, Options};
 use super::sessions::{Sessions, Transaction, Verb};
-use crate::history::{Access, Datum, Process};
-use crate::recording::Recording;
+use crate::history::{Access, Datum, History, Process};
 
 /// The first transaction is looked for in this many bytes, which leaves room for a few comments.
 const BYTES_TO_DETECT: usize = 4096;
@@ -58,7 +57,7 @@ pub(super) fn read(
     mut input: impl BufRead,
     name: &str,
     options: &Options,
-) -> Result<Recording, ImportError> {
+) -> Result<History, ImportError> {
     let format = Format::Dbcop.name();
     let mut sessions = Sessions::new(name, format);
     // No line of dashes is needed before the first session. Each session is a process.

@@ -2,8 +2,6 @@
 //!
 //! The head may end in the middle of a value, so it is searched as text and not parsed. A wrong
 //! guess can be overridden with `--format`. The formats are listed in [`super`].
-//!
-//! The reader tells the notations of one `Format` apart later.
 
 use super::error::{ImportError, Place, found};
 use super::options::Format;
@@ -29,15 +27,14 @@ const EXPECTED: &str = "a history: EDN or JSON operations ('{', '[', '('), or li
 pub fn detect(text: &[u8]) -> Result<Format, ImportError> {
     // Text has no zero bytes. The reader converts UTF-16 first, if it has a byte-order mark.
     if let Some(zero) = text.iter().position(|byte| *byte == 0) {
-        let expected =
-            "a history as text or gzip, but the input is binary, or UTF-16 without a \
+        let expected = "a history as text or gzip, but the input is binary, or UTF-16 without a \
             byte-order mark; unpack other archives first, and save text as UTF-8";
         return Err(error_after(&text[..zero], expected));
     }
     // A line in textbook notation starts with the name of a process, and the prefix of a log
     // message can be mistaken for one. So a text that fits both is a Jepsen log.
     if textbook::recognizes(text) && !is_jepsen_log(text) {
-        return Ok(Format::Cases);
+        return Ok(Format::Textbook);
     }
 
     let preamble = Preamble::of(text);
@@ -52,7 +49,8 @@ pub fn detect(text: &[u8]) -> Result<Format, ImportError> {
         Some(b'(' | b'#') => Ok(Format::Edn),
         // dbcop's text starts with a bracket too (`[x:=1]`), so it must be tried before JSON and
         // EDN.
-        _ if dbcop_text::recognizes(content) || plume::recognizes(content) => Ok(Format::Dbcop),
+        _ if dbcop_text::recognizes(content) => Ok(Format::Dbcop),
+        _ if plume::recognizes(content) => Ok(Format::Plume),
         Some(b'{' | b'[') => detect_in_brackets(text, preamble.length),
         _ if is_jepsen_log(content) => Ok(Format::JepsenLog),
         _ => {
@@ -176,15 +174,17 @@ fn detect_json(content: &[u8]) -> Format {
 /// Removes the first lines if each is a whole object that the importers skip: a note, or an event of
 /// the nemesis. Its fields say nothing about the format.
 fn without_leading_notes(json: &str) -> &str {
-    const FIELDS_OF_FORMATS: [&str; 10] =
-        ["process", "f", "synod", "watch", "ops", "params", "events", "ClientId", "Request", "start"];
+    const FIELDS_OF_FORMATS: [&str; 10] = [
+        "process", "f", "synod", "watch", "ops", "params", "events", "ClientId", "Request", "start",
+    ];
     let mut rest = json;
     while let Some((line, after)) = rest.split_once('\n') {
         let object = line.trim().trim_start_matches('[').trim_end_matches(',');
         let is_nemesis = values_of(line, "process").iter().any(|it| it.starts_with("\"nemesis\""));
         let is_note = FIELDS_OF_FORMATS.iter().all(|name| values_of(line, name).is_empty())
             && !line.contains("\"invoke\"");
-        let is_skipped = object.starts_with('{') && object.ends_with('}') && (is_nemesis || is_note);
+        let is_skipped =
+            object.starts_with('{') && object.ends_with('}') && (is_nemesis || is_note);
         if !is_skipped || after.trim().is_empty() {
             break;
         }

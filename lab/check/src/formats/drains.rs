@@ -73,12 +73,12 @@ fn count_remaining_elements(history: &History) -> HashMap<Key, usize, FixedState
 #[cfg(test)]
 mod tests {
     use crate::budget::Budget;
-    use crate::formats::{Options, read_all};
+    use crate::formats::Reader;
     use crate::history::Reply;
     use crate::linearizable;
 
     fn is_linearizable(text: &str) -> Option<bool> {
-        let histories = read_all(text.as_bytes(), "drain", &Options::default()).expect("a history");
+        let histories = Reader::default().read_all(text.as_bytes(), "drain").expect("a history");
         linearizable::check(&histories[0], &Budget::default()).0.decided()
     }
 
@@ -93,7 +93,7 @@ mod tests {
             {"process":1,"f":"dequeue","value":1,"start":6,"end":7}
             {"process":2,"f":"drain","start":8,"type":"info"}
             {"process":1,"f":"dequeue","value":null,"start":10,"end":11}"#;
-        let histories = read_all(text.as_bytes(), "drain", &Options::default()).expect("a history");
+        let histories = Reader::default().read_all(text.as_bytes(), "drain").expect("a history");
         let of_drain = histories[0].operations.iter().filter(|operation| operation.invoked == 8);
         assert_eq!(of_drain.count(), 2);
     }
@@ -118,8 +118,7 @@ mod tests {
                  {{:process 0 :type :ok :f :enqueue :value 2}}
                  {{:process 1 :f :drain {drain}}}"
             );
-            let history =
-                read_all(text.as_bytes(), "drain", &Options::default()).unwrap().remove(0);
+            let history = Reader::default().read_all(text.as_bytes(), "drain").unwrap().remove(0);
             let taken = history.operations[2..].iter().map(|take| match take.reply() {
                 Some(Reply::Value(element)) => history.value(*element).to_string(),
                 _ => "unknown".to_owned(),
@@ -134,7 +133,7 @@ mod tests {
     fn a_drain_of_a_set_gets_a_warning() {
         let text =
             "{:process 0 :type :invoke :f :drain} {:process 0 :type :ok :f :drain :value #{1 2}}";
-        let history = read_all(text.as_bytes(), "drain", &Options::default()).unwrap().remove(0);
+        let history = Reader::default().read_all(text.as_bytes(), "drain").unwrap().remove(0);
         assert!(history.warnings[0].message.starts_with("a drain returned a set"));
     }
 }

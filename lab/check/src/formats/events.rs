@@ -28,8 +28,7 @@ use super::script::Script;
 use super::skipped;
 use super::times::TimeScale;
 use crate::builder::Builder;
-use crate::history::{ModelKind, Time};
-use crate::recording::Recording;
+use crate::history::{History, ModelKind, Time};
 
 /// Reads a whole input as one history.
 pub(super) fn read(
@@ -37,7 +36,7 @@ pub(super) fn read(
     notation: Notation,
     name: &str,
     plan: &ReadPlan<'_>,
-) -> Result<Recording, ImportError> {
+) -> Result<History, ImportError> {
     let format = match notation {
         Notation::Edn => Format::Edn.name(),
         Notation::Json => Format::Events.name(),

@@ -207,7 +207,8 @@ pub(super) fn doubt_misplaced_result(
         let is_acknowledgement = || !is_read && is_acknowledgement(&datum(content));
         let is_result = RESULTS.contains(&name) && !repeats_value() && !is_acknowledgement();
         if is_result || (is_read && value.is_none()) {
-            let message = "an operation may have its result in an unknown field instead of \"value\"";
+            let message =
+                "an operation may have its result in an unknown field instead of \"value\"";
             builder.doubt(Withholds::AllVerdicts, line, message);
         }
     }

@@ -18,10 +18,10 @@ use super::numbers;
 use crate::history::Datum;
 
 /// Levels of nesting in a history in JSON or EDN; this bounds the stack of the recursive parser.
-pub const DEPTH_MAX: u32 = 64;
+pub(crate) const DEPTH_MAX: u32 = 64;
 
 /// Values inside one top-level JSON or EDN value; this bounds the memory of the parser.
-pub const FORMS_MAX: u32 = 20_000_000;
+pub(crate) const FORMS_MAX: u32 = 20_000_000;
 
 /// Any number of up to this many digits fits into an `i64`.
 const SAFE_DIGITS: usize = 18;
@@ -31,7 +31,7 @@ const HIGH_SURROGATES: Range<u32> = 0xd800..0xdc00;
 
 /// The syntax of a text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Notation {
+pub(crate) enum Notation {
     /// Clojure's extensible data notation.
     Edn,
     /// JSON, as in RFC 8259.
@@ -40,16 +40,16 @@ pub enum Notation {
 
 /// A parsed value, with all values inside it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Form<'a> {
+pub(crate) struct Form<'a> {
     /// The offset in bytes at which the value begins in the parsed text.
-    pub at: u32,
+    pub(crate) at: u32,
     /// The type and the content of the value.
-    pub kind: Kind<'a>,
+    pub(crate) kind: Kind<'a>,
 }
 
 /// The type and the content of a [`Form`].
 #[derive(Clone, Debug, PartialEq)]
-pub enum Kind<'a> {
+pub(crate) enum Kind<'a> {
     /// EDN's `nil` or JSON's `null`.
     Nil,
     /// `true` or `false`.
@@ -71,34 +71,34 @@ pub enum Kind<'a> {
 
 /// A mistake in a text, found by the parser or by an importer that reads its forms.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Malformed {
+pub(crate) struct Malformed {
     /// The offset of the mistake in the parsed text, in bytes.
-    pub at: u32,
+    pub(crate) at: u32,
     /// What should have been there, as a phrase that follows the word "expected".
-    pub expected: Cow<'static, str>,
+    pub(crate) expected: Cow<'static, str>,
 }
 
 impl Malformed {
     /// An error that says what was expected at the byte offset `at`.
-    pub fn new(at: u32, expected: impl Into<Cow<'static, str>>) -> Malformed {
+    pub(crate) fn new(at: u32, expected: impl Into<Cow<'static, str>>) -> Malformed {
         Malformed { at, expected: expected.into() }
     }
 }
 
 impl<'a> Form<'a> {
     /// The value of a map's first key with this name. `None` if this is not a map.
-    pub fn get(&self, name: &str) -> Option<&Form<'a>> {
+    pub(crate) fn get(&self, name: &str) -> Option<&Form<'a>> {
         let (_, value) = self.map()?.iter().find(|(key, _)| key.name() == Some(name))?;
         Some(value)
     }
 
     /// Like [`Form::get`], but a value of nil counts as missing.
-    pub fn get_some(&self, name: &str) -> Option<&Form<'a>> {
+    pub(crate) fn get_some(&self, name: &str) -> Option<&Form<'a>> {
         self.get(name).filter(|form| form.kind != Kind::Nil)
     }
 
     /// The text of a keyword, a symbol or a string, so that `:read` and `"read"` are the same.
-    pub fn name(&self) -> Option<&str> {
+    pub(crate) fn name(&self) -> Option<&str> {
         match &self.kind {
             Kind::Word(word) => Some(word),
             Kind::Text(text) => Some(text),
@@ -107,7 +107,7 @@ impl<'a> Form<'a> {
     }
 
     /// The value of a whole number that fits into 64 bits.
-    pub fn int(&self) -> Option<i64> {
+    pub(crate) fn int(&self) -> Option<i64> {
         match self.kind {
             Kind::Int(int) => Some(int),
             _ => None,
@@ -125,7 +125,7 @@ impl<'a> Form<'a> {
     }
 
     /// The value of `true` or `false`.
-    pub fn bool(&self) -> Option<bool> {
+    pub(crate) fn bool(&self) -> Option<bool> {
         match self.kind {
             Kind::Bool(bool) => Some(bool),
             _ => None,
@@ -133,7 +133,7 @@ impl<'a> Form<'a> {
     }
 
     /// The members of a vector, list or set.
-    pub fn seq(&self) -> Option<&[Form<'a>]> {
+    pub(crate) fn seq(&self) -> Option<&[Form<'a>]> {
         match &self.kind {
             Kind::Seq(forms) => Some(forms),
             _ => None,
@@ -141,7 +141,7 @@ impl<'a> Form<'a> {
     }
 
     /// The keys and values of a map, in the order of the text.
-    pub fn map(&self) -> Option<&[(Form<'a>, Form<'a>)]> {
+    pub(crate) fn map(&self) -> Option<&[(Form<'a>, Form<'a>)]> {
         match &self.kind {
             Kind::Map(pairs) => Some(pairs),
             _ => None,
@@ -149,13 +149,13 @@ impl<'a> Form<'a> {
     }
 
     /// An error at this form, which says what was expected instead.
-    pub fn expected(&self, what: impl Into<Cow<'static, str>>) -> Malformed {
+    pub(crate) fn expected(&self, what: impl Into<Cow<'static, str>>) -> Malformed {
         Malformed::new(self.at, what)
     }
 }
 
 /// Parses a text that holds exactly one form.
-pub fn parse(text: &str, notation: Notation) -> Result<Form<'_>, Malformed> {
+pub(crate) fn parse(text: &str, notation: Notation) -> Result<Form<'_>, Malformed> {
     let mut parser = Parser::new(text, notation);
     let form = parser.form(0)?;
     parser.skip_space(0)?;

@@ -14,7 +14,6 @@
 
 use crate::builder::Builder;
 use crate::history::*;
-use crate::reading::is_single_object;
 
 /// Sets the initial value to 0 where that is the convention. Call it once all operations and the
 /// model are known.
@@ -44,7 +43,7 @@ pub(super) fn choose(builder: &mut Builder, by_user: Option<&Datum>, by_file: Op
     let Some(zero) = history.values.find(&Datum::Int(0)).map(Value) else { return };
     let Some((line, early_read)) = first_early_read(history, zero) else { return };
     let lacks_real_time = history.clock == Clock::PerProcess;
-    let follows_convention = is_single_object(history) || lacks_real_time;
+    let follows_convention = history.is_single_object() || lacks_real_time;
     // A read of nil shows that this store returns nil for an unwritten register, and not 0.
     if follows_convention && !has_nil_read(history) {
         history.initial = zero;

@@ -13,15 +13,14 @@ use super::error::Expected;
 use super::function::Function;
 use super::options::{Keys, ReadPlan};
 use super::raw::RawValue;
+use super::replies::Answered;
 use super::survey::{SetReads, Survey};
 use super::values::EXPECTED_CAS;
-use super::replies::Answered;
 use super::{accesses, initial, logs, replies};
 use crate::builder::Builder;
 use crate::doubts;
-use crate::guarantees::log::Log;
 use crate::history::*;
-use crate::recording::{Recording, Workload};
+use crate::workload::{Log, Workload};
 
 /// The meaning of all values of one history.
 #[derive(Clone, Debug)]
@@ -399,7 +398,7 @@ impl Interpretation {
         mut builder: Builder,
         plan: &ReadPlan<'_>,
         declared_initial: Option<&Datum>,
-    ) -> Recording {
+    ) -> History {
         builder.close_open_calls();
         let history = builder.history_mut();
         history.model = self.model;
@@ -442,19 +441,23 @@ impl Interpretation {
             _ => initial::choose(&mut builder, plan.options.initial.as_ref(), declared_initial),
         }
 
-        let mut recording = Recording::from(builder.finish());
-        let warnings = &mut recording.history.warnings;
+        let mut history = builder.finish();
         if matches!(self.workload, Workload::Echo) {
             // Echo requests are only stored as writes, so a repeated payload is harmless.
-            warnings.retain(|warning| warning.kind != WarningKind::ValueNotUnique);
+            history.warnings.retain(|warning| warning.kind != WarningKind::ValueNotUnique);
         }
+        // The checkers would miss a write that the reply has dropped.
         if let Some(mismatch) = mismatch {
-            recording.mismatched_reply = Some(mismatch.line);
-            warnings.push(mismatch);
+            let line = mismatch.line;
+            let reason = format!(
+                "the reply to the transaction in line {line} has other steps than its call"
+            );
+            history.doubts.push(Doubt { reason, withholds: Withholds::Passes });
+            history.warnings.push(mismatch);
         }
-        recording.workload = self.workload;
-        recording.initial_declared = plan.options.initial.is_some() || declared_initial.is_some();
-        recording
+        history.workload = self.workload;
+        history.is_initial_assumed = plan.options.initial.is_none() && declared_initial.is_none();
+        history
     }
 }
 

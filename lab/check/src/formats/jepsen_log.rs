@@ -28,7 +28,6 @@ use super::replay::{Event, EventType};
 use super::script::Script;
 use crate::builder::Builder;
 use crate::history::*;
-use crate::recording::Recording;
 
 const NAME: &str = "jepsen-log";
 
@@ -50,7 +49,7 @@ pub(super) fn read(
     mut input: impl BufRead,
     name: &str,
     plan: &ReadPlan<'_>,
-) -> Result<Recording, ImportError> {
+) -> Result<History, ImportError> {
     debug_assert_eq!(NAME, Format::JepsenLog.name());
     // The model is a placeholder until `Script::finish` has chosen the real one.
     let mut script = Script::new(Builder::new(name, NAME, ModelKind::Register));
@@ -220,7 +219,9 @@ fn process_before(line: &str, type_start: usize) -> Option<Range<usize>> {
 /// Where the process begins in the text before an event's type, if that process is a name or a
 /// collection. It must be all that stands in the line, or all after the name of the logger.
 fn start_of_named_process(before: &str) -> Option<usize> {
-    let after_logger = before.rsplit_once(EVENT_LOGGER).map_or(before, |(_, rest)| rest);
+    let after_logger =
+        [EVENT_LOGGER, "jepsen.print"].iter().find_map(|logger| before.rsplit_once(logger));
+    let after_logger = after_logger.map_or(before, |(_, rest)| rest);
     let process = after_logger.trim_start_matches([' ', '\t', ':', '"']);
     let process = process.strip_prefix("- ").unwrap_or(process).trim_start();
     let start = before.len() - process.len();
@@ -378,13 +379,13 @@ fn next_word(text: &str, from: usize) -> (usize, &str) {
 
 #[cfg(test)]
 mod tests {
-    use crate::formats::{self, Options};
+    use crate::formats::{self, Options, Reader};
 
     #[test]
     fn a_timed_out_write_without_an_invocation_keeps_its_value() {
         let text = "0 :info :write 1\n1 :ok :read 1\n";
         let options = Options { format: Some(formats::Format::JepsenLog), ..Options::default() };
-        let histories = formats::read_all(text.as_bytes(), "test", &options).unwrap();
+        let histories = Reader::new(options.clone()).read_all(text.as_bytes(), "test").unwrap();
         let operations = &histories[0].operations;
         let written = operations.iter().find_map(|operation| operation.value_written());
         let read = operations.iter().find_map(|operation| operation.value_read());
@@ -395,7 +396,7 @@ mod tests {
     fn a_result_that_may_be_cut_off_gets_a_warning() {
         let warned_lines = |result: &str| -> Vec<u32> {
             let text = format!("0 :invoke :read nil\n0 :ok :read {result}");
-            let histories = formats::read_all(text.as_bytes(), "test", &Options::default());
+            let histories = Reader::default().read_all(text.as_bytes(), "test");
             histories.unwrap()[0].warnings.iter().map(|warning| warning.line).collect()
         };
         assert_eq!(warned_lines("1"), [2]);

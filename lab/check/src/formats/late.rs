@@ -149,7 +149,7 @@ fn set_stored_value(call: &mut Call, new: Value) {
 #[cfg(test)]
 mod tests {
     use crate::budget::Budget;
-    use crate::formats::{self, Options};
+    use crate::formats::Reader;
     use crate::linearizable;
 
     /// A compare-and-set to nil that timed out does not take the value of a valueless write.
@@ -164,7 +164,7 @@ mod tests {
             {:process 2 :type :info :f :write :value nil}
             {:process 0 :type :invoke :f :read :value nil}
             {:process 0 :type :ok :f :read :value 7}";
-        let histories = formats::read_all(text.as_bytes(), "late", &Options::default()).unwrap();
+        let histories = Reader::default().read_all(text.as_bytes(), "late").unwrap();
         assert_eq!(linearizable::check(&histories[0], &Budget::default()).0.decided(), Some(true));
     }
 
@@ -179,7 +179,7 @@ mod tests {
             {:process 0 :type :ok :f :cas :value [7 8]}
             {:process 0 :type :invoke :f :read :value nil}
             {:process 0 :type :ok :f :read :value 8}";
-        let histories = formats::read_all(text.as_bytes(), "test", &Options::default()).unwrap();
+        let histories = Reader::default().read_all(text.as_bytes(), "test").unwrap();
         assert_eq!(linearizable::check(&histories[0], &Budget::default()).0.decided(), Some(true));
     }
 }

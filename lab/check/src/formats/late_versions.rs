@@ -109,7 +109,7 @@ impl Register {
 #[cfg(test)]
 mod tests {
     use crate::budget::Budget;
-    use crate::formats::{self, Options};
+    use crate::formats::Reader;
     use crate::history::ModelKind;
     use crate::linearizable;
 
@@ -121,7 +121,7 @@ mod tests {
             text += &format!("{{:process {process} :type :invoke :f :{f} :value {argument}}}\n");
             text += &format!("{{:process {process} :type :{outcome} :f :{f} :value {value}}}\n");
         }
-        let histories = formats::read_all(text.as_bytes(), "test", &Options::default()).unwrap();
+        let histories = Reader::default().read_all(text.as_bytes(), "test").unwrap();
         assert_eq!(histories[0].model, ModelKind::Versioned);
         linearizable::check(&histories[0], &Budget::default()).0.decided()
     }

@@ -32,14 +32,13 @@ use super::times::{self, TimeScale};
 use super::{drains, etcd_lines, skipped, values};
 use crate::builder::Builder;
 use crate::history::*;
-use crate::recording::Recording;
 
 /// Reads a whole input as one history.
 pub(super) fn read(
     input: impl BufRead,
     name: &str,
     plan: &ReadPlan<'_>,
-) -> Result<Recording, ImportError> {
+) -> Result<History, ImportError> {
     let format = Format::Synod.name();
     // The model is a placeholder until `finish` has chosen the real one.
     let mut buffer = LineBuffer::new(Builder::new(name, format, ModelKind::Register), plan.mapping);
@@ -340,7 +339,13 @@ impl<'a> LineBuffer<'a> {
         }
         if common.status == Status::Ok {
             let (builder, is_read) = (&mut self.builder, function.is_read());
-            fields::doubt_misplaced_result(builder, &fields::OPERATION, object, is_read, common.line);
+            fields::doubt_misplaced_result(
+                builder,
+                &fields::OPERATION,
+                object,
+                is_read,
+                common.line,
+            );
         }
         // `get_some` would treat `null` as missing, but a write may store nil, and a read return
         // it.
@@ -372,7 +377,7 @@ impl<'a> LineBuffer<'a> {
     }
 
     /// Runs the second pass, and builds the history.
-    pub(super) fn finish(mut self, plan: &ReadPlan<'_>) -> Result<Recording, ImportError> {
+    pub(super) fn finish(mut self, plan: &ReadPlan<'_>) -> Result<History, ImportError> {
         // The second pass needs the initial value, because a counter's read of nil stands for it.
         if let Some(initial) = plan.options.initial.as_ref().or(self.declared_initial.as_ref()) {
             let initial = self.builder.value(initial.clone());
@@ -398,12 +403,12 @@ impl<'a> LineBuffer<'a> {
             })?;
         }
         let declared_initial = self.declared_initial.as_ref();
-        let mut recording = interpretation.finish(self.builder, plan, declared_initial);
-        drains::expand_unanswered(&mut recording.history, &unanswered_drains);
-        Ok(recording)
+        let mut history = interpretation.finish(self.builder, plan, declared_initial);
+        drains::expand_unanswered(&mut history, &unanswered_drains);
+        Ok(history)
     }
 
-    fn finish_etcd(mut self, plan: &ReadPlan<'_>) -> Result<Recording, ImportError> {
+    fn finish_etcd(mut self, plan: &ReadPlan<'_>) -> Result<History, ImportError> {
         // No model has both kinds of operations, and leaving one out could change the verdict.
         if let Some(operation) = self.pending.first() {
             let place = Place::start_of(operation.common.line);
@@ -412,7 +417,7 @@ impl<'a> LineBuffer<'a> {
         }
         // No other model has these requests, so a declared model does not apply.
         self.builder.history_mut().model = ModelKind::Etcd;
-        Ok(self.builder.finish().into())
+        Ok(self.builder.finish())
     }
 }
 
@@ -492,7 +497,8 @@ fn convert(
                 // The reply may correct the call. A `generate`, for example, learns its ID from the
                 // reply.
                 let answered = Answered { function, call: &call, line: common.line };
-                let (corrected_call, outcome) = interpretation.outcome(builder, answered, returned)?;
+                let (corrected_call, outcome) =
+                    interpretation.outcome(builder, answered, returned)?;
                 call = corrected_call.unwrap_or(call);
                 outcome
             }

@@ -24,8 +24,8 @@ use super::form::{Form, Kind, Malformed, datum};
 use super::function::Function;
 use super::raw::{RawValue, Step, key_name};
 use crate::builder::Builder;
-use crate::guarantees::log::{Assignment, Log};
 use crate::history::*;
+use crate::workload::{Assignment, Log};
 
 const EXPECTED: &str =
     "steps of a log: [[send key [offset message]]] or [[poll {key [[offset message] ..]}]]";

@@ -11,6 +11,7 @@ pub const OPERATIONS_MAX: usize = 50_000_000;
 
 /// A format of histories. The [table of formats](super) has an example of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Format {
     /// Invocations and completions as EDN maps, as Jepsen, Knossos and Elle write them.
     Edn,
@@ -20,22 +21,24 @@ pub enum Format {
     JepsenLog,
     /// Synod's own JSON lines, with one whole operation in each line.
     Synod,
-    /// Small whole histories: JSON objects with a history each, or textbook notation such as
-    /// `P1: w(x,1)`. The two share a variant, because adding a variant would break the programs
-    /// that match on this enum.
+    /// JSON objects with a whole history each.
     Cases,
     /// The files `operations.json` and `watch.json` of etcd's robustness tests.
     Robustness,
-    /// Sessions of transactions without times, as three checkers of isolation levels read them:
-    /// dbcop's JSON and text, and the text of PolySI and Plume. A session is one client's sequence
-    /// of transactions.
+    /// dbcop's sessions of transactions, as JSON or text. A session is one client's sequence of
+    /// transactions, without times.
     Dbcop,
+    /// The same in the text of PolySI, Plume and IsoVista.
+    Plume,
+    /// A line for each process, such as `P1: w(x,1)`.
+    Textbook,
 }
 
 crate::names::named! {
     /// Every format with the name that `--format` uses.
     Format: Edn = "edn", Events = "events", JepsenLog = "jepsen-log", Synod = "synod",
-        Cases = "cases", Robustness = "robustness", Dbcop = "dbcop",
+        Cases = "cases", Robustness = "robustness", Dbcop = "dbcop", Plume = "plume",
+        Textbook = "textbook",
 }
 
 /// What the user knows about an input that it does not contain itself.

@@ -14,8 +14,7 @@ use hashbrown::HashMap;
 use super::error::{ImportError, Place};
 use super::options::{OPERATIONS_MAX, Options};
 use super::sessions::{Sessions, Transaction, Verb};
-use crate::history::Datum;
-use crate::recording::Recording;
+use crate::history::{Datum, History};
 
 const NAME: &str = "plume";
 
@@ -78,7 +77,7 @@ pub(super) fn read(
     mut input: impl BufRead,
     name: &str,
     options: &Options,
-) -> Result<Recording, ImportError> {
+) -> Result<History, ImportError> {
     let mut sessions = Sessions::new(name, NAME);
     // Each transaction with its session. Any later line may still add an access to it.
     let mut transactions: Vec<(i64, Transaction)> = Vec::new();

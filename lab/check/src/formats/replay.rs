@@ -22,7 +22,6 @@ use super::stamped::{self, Stamps};
 use super::{drains, late};
 use crate::builder::{Builder, Invocation};
 use crate::history::*;
-use crate::recording::Recording;
 
 /// The `:type` of an event. All but `Invoke` are completions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -170,7 +169,8 @@ impl Replay {
         let (key_in_value, mut value) = self.interpretation.strip_key(builder, value);
         // A transaction has its keys in its accesses. A late write may have chosen its key late.
         let has_own_key = !matches!(call, Call::Txn(_)) && *argument != RawValue::Nothing;
-        let has_other_key = has_own_key && key.or(key_in_value).is_some_and(|key| key != called_key);
+        let has_other_key =
+            has_own_key && key.or(key_in_value).is_some_and(|key| key != called_key);
         if function != *called_function || has_other_key {
             let message = "a reply has another function or key than the call of its process";
             builder.doubt(Withholds::AllVerdicts, line, message);
@@ -277,7 +277,7 @@ impl Replay {
     }
 
     /// Builds the history, after the last event.
-    pub(super) fn finish(mut self, plan: &ReadPlan<'_>) -> Recording {
+    pub(super) fn finish(mut self, plan: &ReadPlan<'_>) -> History {
         if let Some((function, line)) = self.first_stamp {
             // A write that never completed may be the source of a stamped value that was read. The
             // history has such a write only once its call is closed, with an unknown outcome.
@@ -287,15 +287,15 @@ impl Replay {
             }
         }
         // `None`: events cannot declare an initial value.
-        let mut recording = self.interpretation.finish(self.builder, plan, None);
+        let mut history = self.interpretation.finish(self.builder, plan, None);
         // A `write nil` that timed out lacks its value only if the clients record values late. If
         // no completion has shown that they do, it really writes nil. This step comes after
         // `Interpretation::finish`, because it needs sorted operations and the initial value.
         if self.has_late_values {
-            late::infer_values(&mut recording.history);
+            late::infer_values(&mut history);
         }
-        drains::expand_unanswered(&mut recording.history, &self.drains);
-        recording.final_reads = self.final_reads;
-        recording
+        drains::expand_unanswered(&mut history, &self.drains);
+        history.final_reads = self.final_reads;
+        history
     }
 }

@@ -35,7 +35,9 @@ pub(super) fn to_single_key_call(
     returned: RawValue,
 ) -> Result<(Option<Call>, Outcome), Expected> {
     let has_value = !returned.is_nil();
+    let is_flag = matches!(returned, RawValue::One(value) if matches!(builder.history_mut().value(value), Datum::Bool(_)));
     let (corrected_call, reply) = match answered.call {
+        Call::Cas { .. } if is_flag => return Ok((None, to_update(builder, answered, returned))),
         _ if model == ModelKind::Versioned => to_versioned_call(builder, answered, returned),
         Call::Read => (None, to_read(builder, model, returned)?),
         Call::Dequeue => (None, Reply::Value(returned.into_value(builder))),

@@ -24,9 +24,8 @@ use super::survey::{Stage, Survey};
 use super::{times, values};
 use crate::budget::Budget;
 use crate::builder::Builder;
+use crate::check::ladder;
 use crate::history::*;
-use crate::ladder;
-use crate::recording::Recording;
 
 /// The number of events up to which two interpretations are compared by their verdicts.
 const COMPARED_EVENTS_MAX: usize = 5_000;
@@ -149,7 +148,11 @@ impl Script {
     }
 
     /// Chooses a process for an event that names none. `nil` is its process if that is nil.
-    fn anonymous_process(&mut self, event_type: EventType, nil: Option<Process>) -> Result<Process, &'static str> {
+    fn anonymous_process(
+        &mut self,
+        event_type: EventType,
+        nil: Option<Process>,
+    ) -> Result<Process, &'static str> {
         let is_invocation = event_type == EventType::Invoke;
         // With two open calls, nothing would show which of them a completion belongs to.
         if is_invocation && self.has_open_anonymous_call {
@@ -169,7 +172,7 @@ impl Script {
     }
 
     /// Builds the history.
-    pub(super) fn finish(mut self, plan: &ReadPlan<'_>) -> Result<Recording, ImportError> {
+    pub(super) fn finish(mut self, plan: &ReadPlan<'_>) -> Result<History, ImportError> {
         if plan.keys.is_none() && self.survey.has_keys_only_in_part() {
             // The argument 0 means that the warning names no line of the input.
             self.builder.warn_separately(0, KEYS_ONLY_IN_PART);
@@ -191,7 +194,7 @@ impl Script {
     }
 
     /// Builds a history whose pairs may or may not contain keys, unless that changes a verdict.
-    fn replay_both_ways(mut self, plan: &ReadPlan<'_>) -> Result<Recording, ImportError> {
+    fn replay_both_ways(mut self, plan: &ReadPlan<'_>) -> Result<History, ImportError> {
         // No single event is at fault, so the error names the line of the first one.
         let first_line = self.events.first().map_or(1, |event| event.line);
         let ambiguous =
@@ -205,7 +208,7 @@ impl Script {
         let keyed = self.replay(Keys::Each, plan);
         match (unkeyed, keyed) {
             (Ok(unkeyed), Ok(keyed)) => {
-                let verdicts_agree = verdicts(&unkeyed.history) == verdicts(&keyed.history);
+                let verdicts_agree = verdicts(&unkeyed) == verdicts(&keyed);
                 // If the verdicts agree, either history would do.
                 if verdicts_agree { Ok(keyed) } else { Err(ambiguous) }
             }
@@ -231,7 +234,7 @@ impl Script {
         Script { builder, events, survey, writers_of_nil: BTreeSet::new(), ..*self }
     }
 
-    fn replay(mut self, keys: Keys, plan: &ReadPlan<'_>) -> Result<Recording, ImportError> {
+    fn replay(mut self, keys: Keys, plan: &ReadPlan<'_>) -> Result<History, ImportError> {
         // The replay needs the initial value, because a counter's read of nil stands for it.
         if let Some(initial) = &plan.options.initial {
             let initial = self.builder.value(initial.clone());
@@ -267,7 +270,7 @@ fn verdicts(history: &History) -> Vec<Option<bool>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::formats::{Options, read_all};
+    use crate::formats::Reader;
 
     /// Writes `argument`, writes nil with the outcome `end`, and reads `result`.
     fn with_write_of_nil([argument, end, question, result]: [&str; 4]) -> History {
@@ -279,7 +282,7 @@ mod tests {
              {{:process 0 :type :invoke :f :read :value {question}}}
              {{:process 0 :type :ok :f :read :value {result}}}"
         );
-        read_all(text.as_bytes(), "test", &Options::default()).unwrap().remove(0)
+        Reader::default().read_all(text.as_bytes(), "test").unwrap().remove(0)
     }
 
     #[test]

@@ -9,7 +9,7 @@ use super::options::Options;
 use super::{accesses, initial};
 use crate::builder::Builder;
 use crate::history::*;
-use crate::recording::{Recording, Workload};
+use crate::workload::Workload;
 
 /// Whether an access reads or writes its variable.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -104,7 +104,7 @@ impl Sessions {
 
     /// Builds the history. If every transaction has one access, and the user has chosen no other
     /// model, it is a history of plain registers, which more checkers understand.
-    pub(super) fn finish(mut self, options: &Options) -> Recording {
+    pub(super) fn finish(mut self, options: &Options) -> History {
         // Every variable starts with the user's `--initial`, or with nil. `initial::choose` below
         // may revise a nil, but does not store the user's value, so that is done here.
         let initial = self.builder.value(options.initial.clone().unwrap_or(Datum::Nil));
@@ -129,8 +129,8 @@ impl Sessions {
         // wrote to its variable. `None` says that the file declares no initial value: these formats
         // cannot.
         initial::choose(&mut self.builder, options.initial.as_ref(), None);
-        let initial_declared = options.initial.is_some();
-        Recording { workload, initial_declared, ..self.builder.finish().into() }
+        let is_initial_assumed = options.initial.is_none();
+        History { workload, is_initial_assumed, ..self.builder.finish() }
     }
 }
 

@@ -14,10 +14,10 @@ use super::form::{Malformed, Notation};
 
 /// Bytes of one top-level JSON or EDN value. Without a limit, one missing bracket would load the
 /// rest of the input into memory.
-pub const FORM_BYTES_MAX: usize = 256 << 20;
+pub(crate) const FORM_BYTES_MAX: usize = 256 << 20;
 
 /// Cuts a stream into the texts of its top-level values.
-pub struct Splitter<R> {
+pub(crate) struct Splitter<R> {
     input: R,
     notation: Notation,
     format: &'static str,
@@ -33,11 +33,11 @@ pub struct Splitter<R> {
 }
 
 /// The text of one top-level value.
-pub struct Piece<'a> {
+pub(crate) struct Piece<'a> {
     /// The text up to and including the closing bracket.
-    pub text: &'a str,
+    pub(crate) text: &'a str,
     /// Where the text begins in the input.
-    pub place: Place,
+    pub(crate) place: Place,
 }
 
 impl Piece<'_> {
@@ -59,7 +59,7 @@ impl Piece<'_> {
 
 impl<R: BufRead> Splitter<R> {
     /// A splitter at the start of `input`. `format` is the name of the format, for errors.
-    pub fn new(input: R, notation: Notation, format: &'static str) -> Splitter<R> {
+    pub(crate) fn new(input: R, notation: Notation, format: &'static str) -> Splitter<R> {
         Splitter {
             input,
             notation,
@@ -72,7 +72,7 @@ impl<R: BufRead> Splitter<R> {
     }
 
     /// The next top-level value, or `None` at the end of the input.
-    pub fn next_piece(&mut self) -> Result<Option<Piece<'_>>, ImportError> {
+    pub(crate) fn next_piece(&mut self) -> Result<Option<Piece<'_>>, ImportError> {
         let is_edn = self.notation == Notation::Edn;
         while let Some(byte) = self.peek()? {
             match byte {

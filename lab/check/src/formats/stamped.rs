@@ -79,7 +79,11 @@ fn reconcile_by_field(
 }
 
 /// Comparing texts is only a guess, so it is not extended to the values that are merely expected.
-fn reconcile_by_text(history: &mut History, stamps: &Stamps, mut plain_values: PlainValues) -> bool {
+fn reconcile_by_text(
+    history: &mut History,
+    stamps: &Stamps,
+    mut plain_values: PlainValues,
+) -> bool {
     let unexplained = unexplained_values(history, Operation::value_read);
     let contain_their_values = plain_values.iter().all(|(&(_, stamp), &plain)| {
         is_collection(history, stamp)
@@ -326,9 +330,9 @@ fn remove_stamps(history: &mut History, plain_values: &PlainValues) {
 #[cfg(test)]
 mod tests {
     use crate::budget::Budget;
-    use crate::formats::{self, Options};
-    use crate::generate::Random;
+    use crate::formats::Reader;
     use crate::linearizable;
+    use crate::referees::generate::Random;
 
     #[test]
     fn an_initial_zero_is_not_a_stamped_value() {
@@ -341,7 +345,7 @@ mod tests {
             {:process 0 :type :ok :f :write :value {:text "red" :revision 1}}
             {:process 0 :type :invoke :f :read :value nil}
             {:process 0 :type :ok :f :read :value {:text "blue" :revision 2}}"#;
-        let histories = formats::read_all(text.as_bytes(), "test", &Options::default()).unwrap();
+        let histories = Reader::default().read_all(text.as_bytes(), "test").unwrap();
         assert_eq!(linearizable::check(&histories[0], &Budget::default()).0.decided(), Some(true));
     }
 
@@ -352,7 +356,7 @@ mod tests {
             text += &format!("{{:process {process} :type :invoke :f :{f} :value {argument}}}\n");
             text += &format!("{{:process {process} :type :{end} :f :{f} :value {result}}}\n");
         }
-        let histories = formats::read_all(text.as_bytes(), "test", &Options::default()).unwrap();
+        let histories = Reader::default().read_all(text.as_bytes(), "test").unwrap();
         linearizable::check(&histories[0], &Budget::default()).0.decided()
     }
 

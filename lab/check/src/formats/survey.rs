@@ -98,6 +98,11 @@ impl<'a> View<'a> {
         }
     }
 
+    fn is_flag(self, history: &History) -> bool {
+        let (View::Scalar(value) | View::Raw(&RawValue::One(value))) = self else { return false };
+        matches!(history.value(value), Datum::Bool(_))
+    }
+
     /// Whether this is a list of accesses, as the value of a transaction is.
     fn is_accesses(self, history: &History) -> bool {
         match self {
@@ -193,6 +198,8 @@ impl Shapes {
             Some((version, _)) if is_completion && is_number(version) => self.has_versions = true,
             // A key that was never written has no version.
             None if is_completion && value.is_nil() => {}
+            // Nor has a refused compare-and-set.
+            None if stage == Stage::Completion && value.is_flag(history) => {}
             _ => self.rules_out_versions = true,
         }
     }

@@ -24,9 +24,8 @@ use super::textbook_parser::{
 };
 use crate::builder::Builder;
 use crate::history::{
-    Call, Clock, Datum, ModelKind, Operation, Outcome, Reply, Time, Warning, WarningKind,
+    Call, Clock, Datum, History, ModelKind, Operation, Outcome, Reply, Time, Warning, WarningKind,
 };
-use crate::recording::Recording;
 
 /// The most bytes that a history in this notation may have. It is read into memory as a whole.
 const TEXTBOOK_BYTES_MAX: u64 = 16 << 20;
@@ -76,9 +75,8 @@ fn lacks_process(mut line: Cursor<'_>, mapping: &Mapping) -> bool {
         .is_some_and(|operation| matches!(operation.key, Some(Datum::Text(_))))
 }
 
-/// Whether the first line that is not a comment opens a bracket, as JSON does. `--format cases`
-/// covers both JSON and this notation, and this test chooses the parser.
-pub(super) fn is_json(head: &[u8]) -> bool {
+/// Whether the first line that is not a comment opens a bracket, as JSON does.
+fn is_json(head: &[u8]) -> bool {
     let is_comment = |line: &str| ["#", "//", "```"].iter().any(|mark| line.starts_with(mark));
     let text = text_of(head);
     let mut content = text.lines().map(str::trim_start).filter(|line| !line.is_empty());
@@ -108,7 +106,7 @@ pub(super) fn read(
     input: impl BufRead,
     name: &str,
     plan: &ReadPlan<'_>,
-) -> Result<Recording, ImportError> {
+) -> Result<History, ImportError> {
     if plan.options.model.is_some_and(|model| model != ModelKind::Register) {
         return Err(error_at_start("the model register, the only one of this notation"));
     }
@@ -139,7 +137,7 @@ pub(super) fn read(
     builder.history_mut().initial = initial;
     builder.history_mut().warnings.extend(mixed_indexes(&parser.entries));
     add_operations(&mut builder, parser.entries)?;
-    Ok(Recording { initial_declared, ..builder.finish().into() })
+    Ok(History { is_initial_assumed: !initial_declared, ..builder.finish() })
 }
 
 fn error_at_start(expected: &str) -> ImportError {

@@ -348,11 +348,11 @@ pub(super) fn is_decoration(mut line: Cursor<'_>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::formats::{self, Options};
+    use crate::formats::Reader;
 
     #[test]
     fn parallel_operations_never_share_a_process() {
-        let read = |text: &str| formats::read_all(text.as_bytes(), "test", &Options::default());
+        let read = |text: &str| Reader::default().read_all(text.as_bytes(), "test");
         assert!(read("P1: w(x,1) || r2(x,0)").is_err());
         assert!(read("w1(x,1) || r1(x,0)").is_err());
         for text in ["w1(x,1) || r2(x,0)", "P1: w(x,1) || P2: r2(x,0)"] {

@@ -13,8 +13,8 @@
 
 use std::cmp::Reverse;
 
+use crate::describe::words::quoted;
 use crate::evidence::{evidence, who};
-use crate::explain::words::quoted;
 use crate::history::{Call, Clock, History, Key, Reply};
 use crate::verdict::{Evidence, Exhausted, Limit, Verdict};
 

@@ -17,26 +17,12 @@
 //! Whether all messages arrive in the end is a separate guarantee. This module forms the verdicts;
 //! `offsets` checks the rules.
 
-use super::finding::GuaranteeFinding;
 use super::offsets::OffsetIndex;
-pub(crate) use super::records::Assignment;
-use super::records::Records;
 use crate::builder::Builder;
 use crate::evidence::{evidence, who};
 use crate::history::{AccessKind, Clock, History, Value};
-use crate::verdict::{Evidence, Exhausted, Finding, Level, Limit, Verdict};
-
-/// The part of a log workload's recording that a [`History`] cannot hold.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Log {
-    /// This table takes the records apart again.
-    records: Records,
-    /// The `assign` and `subscribe` operations, which the importer has moved out of the history.
-    pub(crate) assignments: Vec<Assignment>,
-    /// Whether consumers `subscribe`, which leaves the choice of their keys to the system. It may
-    /// then *rebalance*: move a consumer to another offset between any two polls.
-    rebalances: bool,
-}
+use crate::verdict::{Evidence, Exhausted, Finding, Limit, Property, Verdict};
+use crate::workload::Log;
 
 impl Log {
     pub(crate) fn new(rebalances: bool) -> Log {
@@ -99,8 +85,8 @@ impl Log {
     }
 
     /// Whether the log is linearizable, given the finding on its invariants.
-    pub(crate) fn linearizable(&self, history: &History, invariants: &GuaranteeFinding) -> Finding {
-        let mut finding = invariants.as_finding(Level::Linearizable);
+    pub(crate) fn linearizable(&self, history: &History, invariants: &Finding) -> Finding {
+        let mut finding = Finding { property: Property::Linearizable, ..invariants.clone() };
         // A linearizable log has all the invariants, so it is only judged further if they hold.
         if finding.verdict.decided() != Some(true) {
             return finding;

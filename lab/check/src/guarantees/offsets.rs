@@ -13,14 +13,15 @@ use std::collections::BTreeMap;
 
 use hashbrown::HashSet;
 
-use super::records::{Assignment, Observation, Records};
+use super::records::Observation;
+use crate::describe::words::quoted;
 use crate::evidence::{evidence, who};
-use crate::explain::words::quoted;
 use crate::history::{
     Access, AccessKind, Call, Clock, History, Key, Operation, Outcome, Process, Reply, Time, Value,
 };
 use crate::sort;
 use crate::verdict::Evidence;
+use crate::workload::{Assignment, Records};
 
 type Map<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;
 

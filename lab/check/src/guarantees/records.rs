@@ -9,29 +9,9 @@
 //!   records.
 
 use crate::builder::Builder;
-use crate::explain::words::quoted;
-use crate::history::{Access, AccessKind, Datum, Key, Process, Time, Value};
-
-type Map<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;
-
-/// The table of all records, in both directions.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Records {
-    /// The offset and the message of each record.
-    contents: Map<Value, (i64, Value)>,
-    /// The reverse of `contents`. Many polls return the same record, and this table saves
-    /// formatting its text each time.
-    by_content: Map<(i64, Value), Value>,
-}
-
-/// An `assign` operation: a process chooses the keys that it polls, and may start at any offset.
-/// Assignments are kept outside the history, so their time places them among the polls.
-#[derive(Clone, Debug)]
-pub(crate) struct Assignment {
-    pub(crate) process: Process,
-    pub(crate) invoked: Time,
-    pub(crate) keys: Box<[Key]>,
-}
+use crate::describe::words::quoted;
+use crate::history::{Access, AccessKind, Datum, Key, Value};
+use crate::workload::Records;
 
 /// A message at an offset, as the reply to one send or poll reports it.
 #[derive(Clone, Copy)]

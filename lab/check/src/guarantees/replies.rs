@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use hashbrown::HashMap;
 
+use crate::describe::words::quoted;
 use crate::evidence::{evidence, who, without_success};
-use crate::explain::words::quoted;
 use crate::history::{Call, History, Key, Outcome, Reply, Value};
-use crate::verdict::{Evidence, Finding, Level, Verdict};
+use crate::verdict::{Evidence, Finding, Property, Verdict};
 
 /// Whether all generated IDs of a key differ.
 pub(super) fn unique_ids(history: &History) -> Verdict {
@@ -59,7 +59,7 @@ pub(super) fn echo(history: &History) -> Verdict {
 /// linearizability allows a request to fail or to time out.
 pub(crate) fn echo_linearizable(history: &History) -> Finding {
     // A service that never answers has no wrong reply, but must not pass, so its verdict is
-    // unknown. `echo` and `unique_ids` lack this test only because `GuaranteeFinding::of` makes it
+    // unknown. `echo` and `unique_ids` lack this test only because `Finding::of` makes it
     // for them.
     let verdict = if let Some(unknown) = without_success(history) {
         unknown
@@ -69,7 +69,7 @@ pub(crate) fn echo_linearizable(history: &History) -> Finding {
         Verdict::holds()
     };
     Finding {
-        level: Level::Linearizable,
+        property: Property::Linearizable,
         verdict,
         algorithm: "replies".into(),
         elapsed: Duration::ZERO,

@@ -17,7 +17,8 @@ use serde_json::{Value as Json, json};
 pub(crate) use render::{Bar, BarKind, Page, ShownOperations, render};
 
 use crate::budget::Budget;
-use crate::explain::{self, words};
+use crate::describe::words;
+use crate::explain;
 use crate::history::{Call, Clock, History, Operation, Outcome, Reply, Table, Value};
 use crate::verdict::{Evidence, Finding, Report, Staleness, Verdict, Why};
 
@@ -25,25 +26,8 @@ use crate::verdict::{Evidence, Finding, Report, Staleness, Verdict, Why};
 pub const OPERATIONS_SHOWN_MAX: usize = 250_000;
 
 /// The page for a history and its report.
-///
-/// ```
-/// use std::time::Duration;
-/// use synod_check::{budget::Budget, generate::Script, html, sequential};
-/// use synod_check::verdict::{Finding, Level, Report};
-///
-/// let history = Script::new().write("p", "x", 1).read("q", "x", 1).read("q", "x", 0).history();
-/// let (verdict, algorithm) = sequential::check(&history, &Budget::default());
-/// let finding = Finding { level: Level::Sequential, verdict, algorithm, elapsed: Duration::ZERO };
-/// let page = html::page(&history, &html::report_of(&history, vec![finding]));
-/// assert!(page.starts_with("<!doctype html>"));
-/// assert!(!page.contains("http"), "nothing is loaded from anywhere");
-/// ```
-pub fn page(history: &History, report: &Report) -> String {
-    page_within(history, report, &Budget::default())
-}
-
-/// Like [`page`], but the search for a small counter-example stops at the deadline of `budget`.
-pub fn page_within(history: &History, report: &Report, budget: &Budget<'_>) -> String {
+/// The search for a small counter-example stops at the deadline of `budget`.
+pub fn page(history: &History, report: &Report, budget: &Budget<'_>) -> String {
     // The window is centred on the first cited operation. The evidence of the strongest level comes
     // first, so a long history is shown around the violation of that level.
     let cited: Vec<u32> =
@@ -81,23 +65,6 @@ pub fn page_within(history: &History, report: &Report, budget: &Budget<'_>) -> S
     render(&page, data)
 }
 
-/// A report that has only these findings and the history's warnings. Use it to get a [`page`] for
-/// the verdict of a single checker.
-pub fn report_of(history: &History, findings: Vec<Finding>) -> Report {
-    Report {
-        name: history.name.clone(),
-        format: history.format,
-        model: history.model.name(),
-        operations: history.operations.len(),
-        findings,
-        keys: Vec::new(),
-        watch: Vec::new(),
-        staleness: None,
-        warnings: history.warnings.clone(),
-        elapsed: std::time::Duration::ZERO,
-    }
-}
-
 /// The text of every entry of a table, in the order of their numbers.
 fn names(table: &Table) -> Vec<String> {
     (0..table.len() as u32).map(|id| table.get(id).to_string()).collect()
@@ -120,10 +87,10 @@ fn finding_json(
     budget: &Budget<'_>,
 ) -> Json {
     let mut out = json!({
-        "level": finding.level.name(),
-        "title": finding.level.title_in(history.model),
+        "level": finding.property.name(),
+        "title": finding.property.title_in(history.model),
         "algorithm": finding.algorithm,
-        "text": explain::explain_within(history, finding, budget),
+        "text": explain::explain(history, finding, budget),
     });
     match &finding.verdict {
         Verdict::Holds(witness) => {
@@ -143,11 +110,10 @@ fn finding_json(
             // those need not contradict one another. Prefer a few operations that show the
             // violation by themselves. If none are found, or the evidence is good enough already,
             // `narrowed` is `None`.
-            let narrowed =
-                explain::piece::narrowed_within(history, finding.level, evidence, budget);
+            let narrowed = explain::narrowed(history, finding.property, evidence, budget);
             let evidence = narrowed.as_ref().unwrap_or(evidence);
             out["verdict"] = json!("violated");
-            out["headline"] = json!(explain::headline(history, finding.level, evidence));
+            out["headline"] = json!(explain::headline(history, finding.property, evidence));
             out["reason"] = json!(evidence.reason);
             out["operations"] = json!(shown.places(&evidence.operations));
             out["steps"] = json!(steps(history, shown, evidence));
@@ -235,20 +201,20 @@ mod tests {
 
     use super::*;
     use crate::history::ModelKind;
-    use crate::verdict::Level;
+    use crate::verdict::Property;
 
     /// The page gives the levels of transactions the names that they have in the terminal.
     #[test]
     fn levels_are_named_for_the_model() {
         let history = History::empty("lists", "test", ModelKind::ListAppend);
         let finding = Finding {
-            level: Level::Sequential,
+            property: Property::Sequential,
             verdict: Verdict::holds(),
             algorithm: String::new(),
             elapsed: Duration::ZERO,
         };
-        let page = page(&history, &report_of(&history, vec![finding]));
+        let page = page(&history, &Report::new(&history, vec![finding]), &Budget::default());
         assert!(page.contains(r#""title":"strong session serializable""#));
-        assert!(!page.contains(Level::Sequential.title()));
+        assert!(!page.contains(Property::Sequential.title()));
     }
 }

@@ -9,8 +9,8 @@ use super::drains::{self, DrainedQueue};
 use super::gaps::attached_leases;
 use super::search::{Entry, Search, search};
 use crate::budget::Budget;
+use crate::describe::{sentence, words};
 use crate::etcd::Request;
-use crate::explain::{sentence, words};
 use crate::history::{
     Call, Datum, History, Key, ModelKind, NEVER, Operation, Outcome, Reply, is_local,
 };
@@ -24,7 +24,7 @@ use crate::verdict::{Evidence, Exhausted, Verdict, Witness};
 
 /// Checks some operations by the search alone, even if a faster algorithm applies. `part` has their
 /// positions in the history, ascending. Tests compare the faster algorithms with this verdict.
-pub fn search_part(history: &History, part: &[u32], budget: &Budget<'_>) -> Verdict {
+pub(crate) fn search_part(history: &History, part: &[u32], budget: &Budget<'_>) -> Verdict {
     confirm_linearization(history, part, search_with_model(history, part, budget))
 }
 
@@ -253,7 +253,7 @@ pub(super) fn key_of(history: &History, part: &[u32]) -> Option<Key> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::formats::{Options, read_all};
+    use crate::formats::Reader;
 
     /// Searches requests to etcd that run one after another, each with its reply.
     fn verdict(exchanges: &[(&str, &str)]) -> Verdict {
@@ -263,7 +263,7 @@ mod tests {
             text += &format!(r#"{{"process":0,{times},"request":{request},"reply":{reply}}}"#);
             text.push('\n');
         }
-        let history = read_all(text.as_bytes(), "test", &Options::default()).unwrap().remove(0);
+        let history = Reader::default().read_all(text.as_bytes(), "test").unwrap().remove(0);
         let all: Vec<u32> = (0..exchanges.len() as u32).collect();
         search_part(&history, &all, &Budget::default())
     }

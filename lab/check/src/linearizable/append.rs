@@ -255,7 +255,8 @@ impl<'a> Grouping<'a> {
         // them was invoked. A writer that is not known yet sets no bound, but may in a later round.
         let earlier_writers = earlier.iter().filter_map(|occurrence| occurrence.writer);
         let last_called = earlier_writers.max_by_key(|&writer| operations[writer as usize].invoked);
-        let not_before = last_called.map_or(Time::MIN, |writer| operations[writer as usize].invoked);
+        let not_before =
+            last_called.map_or(Time::MIN, |writer| operations[writer as usize].invoked);
         // The append also took effect before each get that shows it, so not after any of those gets
         // completed.
         let not_after = block.occurrences[id.index as usize].seen;
@@ -275,7 +276,10 @@ impl<'a> Grouping<'a> {
             }
             // So is the get that showed the text first.
             let shown_position = 2 * (id.index + 1);
-            let gets = self.members.iter().filter(|get| get.block == id.block && get.position > shown_position);
+            let gets = self
+                .members
+                .iter()
+                .filter(|get| get.block == id.block && get.position > shown_position);
             let first_get = gets.min_by_key(|get| operations[get.operation as usize].completed);
             cited.push(first_get.map_or(block.longest.operation, |get| get.operation));
             let reason = "an append is shown in two places, or where it cannot have been";

@@ -24,14 +24,14 @@ use crate::history::{NEVER, Operation, Time};
 
 /// An operation's place in a block.
 #[derive(Clone, Copy, Debug)]
-pub struct Member {
+pub(crate) struct Member {
     /// The operation's index in the list that is given to [`order`].
-    pub operation: u32,
+    pub(crate) operation: u32,
     /// The number of its block, counted from 0 without gaps. Block 0 belongs to the initial value,
     /// and comes before all others.
-    pub block: u32,
+    pub(crate) block: u32,
     /// Its place in the block. Members with a lower position must come before it.
-    pub position: u32,
+    pub(crate) position: u32,
 }
 
 /// The operations of one key, grouped into blocks.
@@ -65,7 +65,7 @@ impl Unplaced {
 
 /// Why blocks have no linearization. The numbers are those of [`Member::operation`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Conflict {
+pub(crate) enum Conflict {
     /// The positions in one block contradict real time.
     Within {
         /// The operation with the lower position.
@@ -168,7 +168,7 @@ impl Zone {
 /// Returns a linearization of the members, or the operations that rule one out.
 ///
 /// `members` may be in any order. `blocks` is the number of their blocks, and only sizes a buffer.
-pub fn order(
+pub(crate) fn order(
     operations: &[Operation],
     mut members: Vec<Member>,
     blocks: usize,

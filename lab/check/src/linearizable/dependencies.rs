@@ -11,7 +11,7 @@
 use crate::budget::Budget;
 use crate::history::History;
 use crate::transactions::Judge;
-use crate::verdict::{Level, Verdict};
+use crate::verdict::{Property, Verdict};
 
 /// How many steps are taken before the other search has its turn. A higher limit decides more
 /// histories here, and delays the search for the rest.
@@ -29,7 +29,7 @@ pub(super) fn judge(history: &History, part: &[u32], budget: &Budget<'_>) -> Opt
         "transactions span keys, so nothing is judged in parts"
     );
     let budget = Budget { steps_max: STEPS_MAX, ..*budget };
-    match Judge::new(history, &budget).level(Level::Linearizable) {
+    match Judge::new(history, &budget).level(Property::Linearizable) {
         Verdict::Unknown(_) => None,
         decided => Some(decided),
     }
@@ -37,10 +37,10 @@ pub(super) fn judge(history: &History, part: &[u32], budget: &Budget<'_>) -> Opt
 
 #[cfg(test)]
 mod tests {
+    use crate::formats::Reader;
     use std::time::Duration;
 
     use super::*;
-    use crate::formats::{Options, read_all};
 
     #[test]
     fn the_callers_deadline_stops_the_attempt() {
@@ -62,7 +62,7 @@ mod tests {
                 text.push('\n');
             }
         }
-        let history = read_all(text.as_bytes(), "test", &Options::default()).unwrap().remove(0);
+        let history = Reader::default().read_all(text.as_bytes(), "test").unwrap().remove(0);
         let all: Vec<u32> = (0..9_000).collect();
         assert!(judge(&history, &all, &Budget::default()).is_some());
         let expired = Budget { deadline: Some(Duration::ZERO), ..Budget::default() };

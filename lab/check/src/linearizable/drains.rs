@@ -88,7 +88,7 @@ impl Model for DrainedQueue {
 #[cfg(test)]
 mod tests {
     use crate::budget::Budget;
-    use crate::formats::{Options, read_all};
+    use crate::formats::Reader;
     use crate::linearizable;
 
     /// Enqueues 1, 2 and 2 in turn, and then runs two drains at once. The repeated element rules
@@ -104,7 +104,7 @@ mod tests {
              {{:process 1 :type :ok :f :drain :value {first}}}
              {{:process 2 :type :ok :f :drain :value {second}}}"
         );
-        let histories = read_all(text.as_bytes(), "drains", &Options::default()).unwrap();
+        let histories = Reader::default().read_all(text.as_bytes(), "drains").unwrap();
         linearizable::check(&histories[0], &Budget::default()).0.decided()
     }
 

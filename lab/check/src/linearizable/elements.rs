@@ -13,7 +13,7 @@ use hashbrown::HashMap;
 use super::any_model::search_with_model;
 use super::merge::Merger;
 use crate::budget::Budget;
-use crate::explain::words;
+use crate::describe::words;
 use crate::history::{Call, History, Outcome, Reply, Value};
 use crate::verdict::{Evidence, Verdict};
 

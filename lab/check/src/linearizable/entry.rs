@@ -6,21 +6,21 @@ use crate::verdict::Limit;
 
 /// An operation that took effect, or may have. Leave out operations that are known to have failed:
 /// an entry without a reply counts as one of unknown outcome, and the search may give it an effect.
-pub struct Entry<'a, M: Model> {
+pub(crate) struct Entry<'a, M: Model> {
     /// The client's request.
-    pub call: &'a M::Call,
+    pub(crate) call: &'a M::Call,
     /// The reply that the model must be able to give; `None` for an unknown outcome.
-    pub reply: Option<&'a M::Reply>,
+    pub(crate) reply: Option<&'a M::Reply>,
     /// The time of the request. The operation cannot take effect earlier.
-    pub invoked: Time,
+    pub(crate) invoked: Time,
     /// The time of the reply. It is [`NEVER`](crate::history::NEVER) for an unknown outcome: such
     /// an operation may take effect at any later time, or not at all.
-    pub completed: Time,
+    pub(crate) completed: Time,
 }
 
 /// The result of a search for a linearization.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Search {
+pub(crate) enum Search {
     /// An order that respects real time and explains every reply. It has all entries that
     /// completed. It may lack entries of unknown outcome, because those need not have happened.
     Linearization(Vec<u32>),

@@ -11,7 +11,7 @@ use super::any_model::{key_of, search_part};
 use super::blocks::Conflict;
 use crate::budget::Budget;
 use crate::containers::Impossible;
-use crate::explain::sentence;
+use crate::describe::sentence;
 use crate::history::{Call, History, ModelKind, Reply, Value};
 use crate::verdict::{Edge, Evidence, Why};
 
@@ -34,8 +34,8 @@ pub(super) fn of_contradiction(history: &History, part: &[u32], found: Impossibl
     if history.model == ModelKind::Register {
         add_writers_transitively(history, part, &mut operations);
     }
-    let has_writers =
-        history.model != ModelKind::KeyValue || add_fragment_writers(history, part, &mut operations);
+    let has_writers = history.model != ModelKind::KeyValue
+        || add_fragment_writers(history, part, &mut operations);
     // An algorithm knows which operations take part in a contradiction, but not which of them is
     // wrong, so its sentence may blame a correct read. For registers and sets only a known pattern
     // may name the wrong operation. None fits here, so the sentence merely lists the operations.
@@ -88,7 +88,8 @@ fn add_writers(history: &History, part: &[u32], operations: &mut Vec<u32>) {
 fn add_fragment_writers(history: &History, part: &[u32], operations: &mut Vec<u32>) -> bool {
     let at = |i: u32| &history.operations[i as usize];
     let text = |value: Value| history.value(value).to_string();
-    let gets: Vec<String> = operations.iter().filter_map(|&i| at(i).value_read()).map(text).collect();
+    let gets: Vec<String> =
+        operations.iter().filter_map(|&i| at(i).value_read()).map(text).collect();
     let is_shown = |&i: &u32| match at(i).call {
         Call::Write(value) | Call::Append(value) => {
             let fragment = text(value);
@@ -192,9 +193,9 @@ fn read_between_adds(history: &History, part: &[u32], earlier: u32, later: u32) 
 #[cfg(test)]
 mod tests {
     use crate::budget::Budget;
-    use crate::formats::{Options, read_all};
-    use crate::ladder;
-    use crate::verdict::{Edge, Level, Verdict, Why};
+    use crate::check::ladder;
+    use crate::formats::Reader;
+    use crate::verdict::{Edge, Property, Verdict, Why};
 
     /// The chain 1, 2, 4 begins before the chain 3, 5, so it must also end before it.
     #[test]
@@ -207,9 +208,10 @@ mod tests {
                 text += &format!("{{:process {process} :type :{kind} :f :{f} :value {value}}}\n");
             }
         }
-        let history = read_all(text.as_bytes(), "edn", &Options::default()).unwrap().remove(0);
+        let history = Reader::default().read_all(text.as_bytes(), "edn").unwrap().remove(0);
         let report = ladder::check(&history, &Budget::default());
-        let finding = report.findings.iter().find(|finding| finding.level == Level::Linearizable);
+        let finding =
+            report.findings.iter().find(|finding| finding.property == Property::Linearizable);
         let Verdict::Violated(evidence) = &finding.unwrap().verdict else { panic!("it holds") };
         let expected = [
             Edge { before: 2, after: 5, why: Why::RealTime },

@@ -29,7 +29,7 @@
 mod any_model;
 mod append;
 mod append_texts;
-pub mod blocks;
+pub(crate) mod blocks;
 mod configuration;
 mod dependencies;
 mod drains;
@@ -45,10 +45,10 @@ mod parts;
 mod plan;
 mod ranking;
 mod replay;
-pub mod revisions;
+pub(crate) mod revisions;
 #[cfg(test)]
 mod revisions_tests;
-pub mod search;
+pub(crate) mod search;
 mod searcher;
 mod set_lifetimes;
 mod set_linearization;
@@ -61,18 +61,18 @@ mod unique;
 mod versions;
 mod waiting;
 
-pub use any_model::search_part;
-pub use part::{Algorithm, check_part};
-pub use parts::PartVerdict;
+pub(crate) use any_model::search_part;
+pub(crate) use part::{Algorithm, check_part};
+pub(crate) use parts::PartVerdict;
 
 use crate::budget::Budget;
-pub use crate::history::is_local;
+pub(crate) use crate::history::is_local;
 use crate::history::{Clock, History};
 use crate::sort;
 use crate::verdict::{Exhausted, Limit, Verdict};
 
 /// Whether the history is linearizable, and the names of the algorithms that decided.
-pub fn check(history: &History, budget: &Budget<'_>) -> (Verdict, String) {
+pub(crate) fn check(history: &History, budget: &Budget<'_>) -> (Verdict, String) {
     let (verdict, algorithms, _) = check_parts(history, budget);
     (verdict, algorithms)
 }
@@ -80,7 +80,10 @@ pub fn check(history: &History, budget: &Budget<'_>) -> (Verdict, String) {
 /// Like [`check`], and also returns the verdict on each part: first the violated parts, then the
 /// undecided ones, then those that hold. A violated or undecided history gets the verdict of the
 /// first part in that list.
-pub fn check_parts(history: &History, budget: &Budget<'_>) -> (Verdict, String, Vec<PartVerdict>) {
+pub(crate) fn check_parts(
+    history: &History,
+    budget: &Budget<'_>,
+) -> (Verdict, String, Vec<PartVerdict>) {
     // Comparing the times of different clocks could report a violation that never happened.
     if history.clock == Clock::PerProcess {
         let progress =
@@ -93,7 +96,7 @@ pub fn check_parts(history: &History, budget: &Budget<'_>) -> (Verdict, String, 
     } else {
         let all: Vec<u32> = (0..history.operations.len() as u32).collect();
         let (verdict, algorithm) = check_part(history, &all, budget);
-        vec![PartVerdict { key: None, operations: all.len(), verdict, algorithm }]
+        vec![PartVerdict { key: None, verdict, algorithm }]
     };
     let algorithms = algorithm_names(&parts);
     // The worst part decides: one violation refutes the history even if other parts are undecided.

@@ -2,11 +2,11 @@
 
 use super::super::search::{Entry, STEPS_ALONE_MAX, search_alone_for};
 use super::*;
-use crate::generate::{Random, Script};
 use crate::history::{Call, History, ModelKind, NEVER, Operation, Outcome, Reply};
 use crate::linearizable::check;
 use crate::model::specification::{Respects, confirm};
 use crate::model::{Model, Queue as Fifo, Register};
+use crate::referees::generate::{Random, Script};
 use crate::verdict::{Verdict, Witness};
 
 fn time_out(operation: &mut Operation) {

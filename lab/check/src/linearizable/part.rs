@@ -8,17 +8,17 @@ use super::revisions::{self, Binds};
 use super::{append, dependencies, elements, evidence, growing, sets, unique, versions};
 use crate::budget::Budget;
 use crate::containers::{self, Checked};
-use crate::explain::sentence;
+use crate::describe::sentence;
 use crate::history::{History, ModelKind};
 use crate::verdict::{Verdict, Witness};
 
 /// The algorithm that checked a part of a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Algorithm {
+pub(crate) struct Algorithm {
     /// The name that reports show, such as `unique-values`.
-    pub name: &'static str,
+    pub(crate) name: &'static str,
     /// For the search, the reason why no faster algorithm applied. It is `None` for the others.
-    pub because: Option<&'static str>,
+    pub(crate) because: Option<&'static str>,
 }
 
 impl fmt::Display for Algorithm {
@@ -32,7 +32,11 @@ impl fmt::Display for Algorithm {
 
 /// Checks the operations of one key, or all operations for models that span keys. `part` has their
 /// positions in the history, ascending.
-pub fn check_part(history: &History, part: &[u32], budget: &Budget<'_>) -> (Verdict, Algorithm) {
+pub(crate) fn check_part(
+    history: &History,
+    part: &[u32],
+    budget: &Budget<'_>,
+) -> (Verdict, Algorithm) {
     let why = match try_shortcut(history, part, budget) {
         Shortcut::Decided(verdict @ Verdict::Holds(_), name) => {
             match confirm_linearization(history, part, verdict) {

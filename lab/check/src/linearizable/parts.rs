@@ -22,15 +22,13 @@ use crate::verdict::{Exhausted, Limit, Verdict, Witness};
 const OPERATIONS_PER_THREAD_MIN: usize = 4096;
 
 /// The verdict on one key (or on all keys at once, for models that span them).
-pub struct PartVerdict {
+pub(crate) struct PartVerdict {
     /// The key; `None` if the part is the whole history.
-    pub key: Option<Key>,
-    /// The number of operations in the part, including failed ones.
-    pub operations: usize,
+    pub(crate) key: Option<Key>,
     /// The verdict. Orders and evidence name positions in the whole history.
-    pub verdict: Verdict,
+    pub(crate) verdict: Verdict,
     /// The algorithm that gave the verdict.
-    pub algorithm: Algorithm,
+    pub(crate) algorithm: Algorithm,
 }
 
 /// The verdict on each key that has operations, in key order.
@@ -90,7 +88,7 @@ fn check_each(
             let (verdict, algorithm) = check_part(history, part, budget);
             budget.watcher.progress("keys", index as u64 + 1, parts.len() as u64);
             let key = Some(Key(index as u32));
-            let verdict = PartVerdict { key, operations: part.len(), verdict, algorithm };
+            let verdict = PartVerdict { key, verdict, algorithm };
             lock(&verdicts).push((index, verdict));
         }
     };

@@ -14,7 +14,7 @@ use crate::verdict::{Edge, Evidence, Why};
 
 /// The order between operations that is required in addition to the revisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Binds {
+pub(crate) enum Binds {
     /// Real time: linearizability.
     RealTime,
     /// Each process's own order: sequential consistency.

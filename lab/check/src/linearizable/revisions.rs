@@ -19,7 +19,7 @@
 //! `gaps.rs` narrows down the candidates, and `waiting.rs` places refusals and compactions.
 
 use super::gaps::Clues;
-pub use super::ranking::Binds;
+pub(crate) use super::ranking::Binds;
 use super::ranking::{Ranked, Ranking, Role, role_of};
 use super::replay::Replay;
 pub(crate) use super::replay::Watching;
@@ -38,7 +38,7 @@ const EXTRA_STEPS: u64 = 500_000;
 /// the order that `binds` names: real time for linearizability, or each process's own order for
 /// sequential consistency. Returns `None` if replies carry no revisions, so that the search must
 /// decide.
-pub fn check(
+pub(crate) fn check(
     history: &History,
     part: &[u32],
     binds: Binds,
@@ -146,7 +146,7 @@ fn earlier_origin(history: &History, ranking: &Ranking, origin: Origin) -> Optio
 /// The store counts as fresh, unless the first revision that replies show is higher than the
 /// history can explain. It then had earlier contents, and reading those must not count as a
 /// violation.
-pub fn origin(history: &History) -> Origin {
+pub(crate) fn origin(history: &History) -> Origin {
     // The lowest revision at which an answered operation found the store.
     let mut lowest = i64::MAX;
     let mut unknown_changes = 0;

@@ -6,7 +6,7 @@
 
 use super::revisions::{self, Binds};
 use crate::budget::Budget;
-use crate::formats::{self, Options};
+use crate::formats::Reader;
 
 /// A request, and its reply. An empty reply stands for an unknown outcome.
 type Exchange<'a> = (&'a str, &'a str);
@@ -39,8 +39,7 @@ fn holds(exchanges: &[Exchange<'_>]) -> Option<bool> {
 }
 
 fn judge(text: &str, binds: Binds) -> Option<bool> {
-    let history =
-        formats::read_all(text.as_bytes(), "test", &Options::default()).unwrap().remove(0);
+    let history = Reader::default().read_all(text.as_bytes(), "test").unwrap().remove(0);
     let all: Vec<u32> = (0..history.operations.len() as u32).collect();
     revisions::check(&history, &all, binds, &Budget::default()).unwrap().decided()
 }

@@ -43,15 +43,15 @@ use crate::budget::Budget;
 use crate::model::Model;
 use crate::verdict::Limit;
 
-pub use super::entry::{Entry, Search};
+pub(crate) use super::entry::{Entry, Search};
 use super::parallel;
-pub use super::plan::OPEN_MAX;
+pub(crate) use super::plan::OPEN_MAX;
 use super::plan::Plan;
 use super::searcher::{Searcher, SoloRun};
 use super::states::{self, StateSpace};
 
 /// Looks for a linearization of `entries`, which must be sorted by invocation.
-pub fn search<M: Model>(model: &M, entries: &[Entry<'_, M>], budget: &Budget<'_>) -> Search {
+pub(crate) fn search<M: Model>(model: &M, entries: &[Entry<'_, M>], budget: &Budget<'_>) -> Search {
     search_alone_for(STEPS_ALONE_MAX, model, entries, budget)
 }
 

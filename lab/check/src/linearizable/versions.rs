@@ -17,7 +17,7 @@
 use std::collections::BTreeMap;
 
 use super::blocks::{Member, Placement, Unplaced};
-use crate::explain::words;
+use crate::describe::words;
 use crate::history::{Call, Datum, History, NEVER, Operation, Outcome, Reply, Time, Value};
 
 /// Whether a compare-and-set fits a gap depends on what fills the gap before it. So the greedy

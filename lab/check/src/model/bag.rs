@@ -12,7 +12,7 @@ use super::stack::sorted;
 use crate::history::{Call, Reply, Value};
 
 /// An unordered queue, initially empty.
-pub struct Bag;
+pub(crate) struct Bag;
 
 impl Model for Bag {
     type Call = Call;

@@ -10,17 +10,17 @@ use crate::history::{Call, History, Key, Reply, Transfer};
 use crate::verdict::Evidence;
 
 /// A bank with a fixed set of accounts, whose balances are unknown until the first read.
-pub struct Bank {
+pub(crate) struct Bank {
     /// The accounts, ascending for a binary search. An operation on any other account is
     /// impossible.
-    pub accounts: Box<[Key]>,
+    pub(crate) accounts: Box<[Key]>,
     /// Whether balances may be negative.
-    pub overdraft: Overdraft,
+    pub(crate) overdraft: Overdraft,
 }
 
 /// The state of a bank: a number for each account, in the order of [`Bank::accounts`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Balances {
+pub(crate) enum Balances {
     /// Before the first read: by how much each balance has changed.
     Changed(Box<[i64]>),
     /// From the first read on: the balances.
@@ -29,7 +29,7 @@ pub enum Balances {
 
 /// Whether an account may be overdrawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Overdraft {
+pub(crate) enum Overdraft {
     /// A balance may become negative.
     Allowed,
     /// A transfer that would make a balance negative does not take effect.
@@ -112,7 +112,7 @@ impl Model for Bank {
 ///
 /// Fails if the reads disagree on the total. A transfer never changes the total, so that is a
 /// violation in any order of the operations, and no search is needed.
-pub fn bank_of(history: &History) -> Result<Bank, Evidence> {
+pub(crate) fn bank_of(history: &History) -> Result<Bank, Evidence> {
     if let Some(evidence) = balances::wrong_total(history) {
         return Err(evidence);
     }

@@ -8,9 +8,9 @@ use super::Model;
 use crate::history::{Call, Reply};
 
 /// One counter. Its state is the count.
-pub struct Counter {
+pub(crate) struct Counter {
     /// The count before the first operation.
-    pub initial: i64,
+    pub(crate) initial: i64,
 }
 
 impl Model for Counter {

@@ -8,9 +8,9 @@ use super::Model;
 use crate::history::{Call, Datum, History, Reply, Value};
 
 /// One key. Its state is its text, which starts as the history's initial value.
-pub struct KeyValue<'a> {
+pub(crate) struct KeyValue<'a> {
     /// The history whose table has the text of each [`Value`].
-    pub history: &'a History,
+    pub(crate) history: &'a History,
 }
 
 /// A value as a text: nil is empty, and a number or a flag is spelled out.

@@ -8,15 +8,15 @@ use super::Model;
 use crate::history::{Access, AccessKind, Call, Key, Reply, Value};
 
 /// A store of registers and lists. A transaction can span keys, so the state holds all of them.
-pub struct Transactions {
+pub(crate) struct Transactions {
     /// The value of a register that was never written. Such a register may also be read as nil,
     /// which is how a store reports a key that does not exist.
-    pub initial: Value,
+    pub(crate) initial: Value,
 }
 
 /// What one key holds.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Content {
+pub(crate) enum Content {
     /// The value that was written last.
     Register(Value),
     /// The elements that were appended, oldest first.

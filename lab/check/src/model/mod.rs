@@ -12,40 +12,7 @@
 //!
 //! The built-in models use the history's [`Call`](crate::history::Call) and
 //! [`Reply`](crate::history::Reply). Your own can have any types. Give it to a
-//! [`Checker`](crate::custom::Checker), or for the verdict alone to
-//! [`search`](crate::linearizable::search::search):
-//!
-//! ```
-//! use synod_check::budget::Budget;
-//! use synod_check::linearizable::search::{Entry, Search, search};
-//! use synod_check::model::Model;
-//!
-//! /// A latch: once set it stays set. Calls set it (true) or look (false).
-//! struct Latch;
-//!
-//! impl Model for Latch {
-//!     type Call = bool;
-//!     type Reply = bool;
-//!     type State = bool;
-//!     fn initial(&self) -> bool {
-//!         false
-//!     }
-//!     fn step(&self, state: &bool, set: &bool, reply: Option<&bool>) -> Option<bool> {
-//!         let after = *state || *set;
-//!         reply.is_none_or(|said| *said == after).then_some(after)
-//!     }
-//! }
-//!
-//! // Set from 0 to 10; seen as set from 2 to 4, and as not set from 6 to 8.
-//! let entries = [
-//!     Entry::<Latch> { call: &true, reply: Some(&true), invoked: 0, completed: 10 },
-//!     Entry { call: &false, reply: Some(&true), invoked: 2, completed: 4 },
-//!     Entry { call: &false, reply: Some(&false), invoked: 6, completed: 8 },
-//! ];
-//! assert!(matches!(search(&Latch, &entries, &Budget::default()), Search::None { .. }));
-//! let without_last = search(&Latch, &entries[..2], &Budget::default());
-//! assert_eq!(without_last, Search::Linearization(vec![0, 1]));
-//! ```
+//! [`Checker`](crate::custom::Checker).
 
 mod bag;
 mod bank;
@@ -59,7 +26,7 @@ mod register;
 mod set;
 pub(crate) mod specification;
 mod stack;
-pub mod store;
+pub(crate) mod store;
 mod store_log;
 mod store_names;
 mod store_slot;
@@ -68,19 +35,19 @@ mod versioned;
 
 use std::hash::Hash;
 
-pub use bag::Bag;
-pub use bank::{Bank, Overdraft, bank_of};
-pub use counter::Counter;
-pub use kv::KeyValue;
-pub use lists::Transactions;
-pub use mutex::Mutex;
-pub use priority::PriorityQueue;
+pub(crate) use bag::Bag;
+pub(crate) use bank::{Bank, bank_of};
+pub(crate) use counter::Counter;
+pub(crate) use kv::KeyValue;
+pub(crate) use lists::Transactions;
+pub(crate) use mutex::Mutex;
+pub(crate) use priority::PriorityQueue;
 pub(crate) use priority::priority_of;
-pub use queue::Queue;
-pub use register::Register;
-pub use set::Set;
-pub use stack::Stack;
-pub use versioned::Versioned;
+pub(crate) use queue::Queue;
+pub(crate) use register::Register;
+pub(crate) use set::Set;
+pub(crate) use stack::Stack;
+pub(crate) use versioned::Versioned;
 
 /// A sequential specification. Several threads may search it at once.
 pub trait Model: Sync {

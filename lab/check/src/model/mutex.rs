@@ -11,11 +11,11 @@ use super::Model;
 use crate::history::{Call, Reply};
 
 /// One mutex, free at first.
-pub struct Mutex;
+pub(crate) struct Mutex;
 
 /// The state of a mutex. The number is the last token, or `i64::MIN` before the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Lock {
+pub(crate) enum Lock {
     /// An acquisition must succeed.
     Free(i64),
     /// An acquisition must be refused.

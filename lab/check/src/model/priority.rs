@@ -31,14 +31,14 @@ pub(crate) fn priority_of(element: &Datum) -> Priority<'_> {
 }
 
 /// One priority queue, empty at first.
-pub struct PriorityQueue {
+pub(crate) struct PriorityQueue {
     /// For each [`Value`], its position among all values in ascending order.
-    pub rank: Box<[u32]>,
+    pub(crate) rank: Box<[u32]>,
 }
 
 impl PriorityQueue {
     /// A queue that ranks the values of this history.
-    pub fn new(history: &History) -> PriorityQueue {
+    pub(crate) fn new(history: &History) -> PriorityQueue {
         let mut ascending: Vec<u32> = (0..history.values.len() as u32).collect();
         ascending.sort_by_cached_key(|&value| priority_of(history.values.get(value)));
         let mut rank = vec![0; ascending.len()];

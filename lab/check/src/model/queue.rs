@@ -8,7 +8,7 @@ use super::Model;
 use crate::history::{Call, Reply, Value};
 
 /// One queue, empty at first.
-pub struct Queue;
+pub(crate) struct Queue;
 
 impl Model for Queue {
     type Call = Call;

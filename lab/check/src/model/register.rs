@@ -8,9 +8,9 @@ use super::Model;
 use crate::history::{Call, Reply, Value};
 
 /// One register. Its state is its value.
-pub struct Register {
+pub(crate) struct Register {
     /// The value before anything happened.
-    pub initial: Value,
+    pub(crate) initial: Value,
 }
 
 impl Model for Register {

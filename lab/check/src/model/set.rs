@@ -7,7 +7,7 @@ use super::Model;
 use crate::history::{Call, Reply, Value};
 
 /// One set, empty at first.
-pub struct Set;
+pub(crate) struct Set;
 
 impl Model for Set {
     type Call = Call;

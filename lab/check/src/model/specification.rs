@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use super::kv::text;
 use super::priority::{Priority, priority_of};
 use super::stack::sorted;
-use crate::explain::words;
+use crate::describe::words;
 use crate::history::{
     Access, AccessKind, Call, Datum, History, Key, ModelKind, Operation, Reply, Time, Value,
 };
@@ -473,8 +473,8 @@ fn replay(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::generate::Script;
     use crate::history::Outcome;
+    use crate::referees::generate::Script;
     use crate::verdict::Witness;
 
     /// An order is no proof if it lacks or repeats an operation, contradicts real time or a reply,

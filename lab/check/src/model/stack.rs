@@ -5,7 +5,7 @@ use super::Model;
 use crate::history::{Call, Reply, Value};
 
 /// One stack, empty at first.
-pub struct Stack;
+pub(crate) struct Stack;
 
 impl Model for Stack {
     type Call = Call;

@@ -17,21 +17,21 @@
 //! [`Store`] executes requests. If replies have revisions, the checker replays them in that order.
 //! Otherwise it searches for an order, with [`StoreModel`].
 
-pub use super::store_names::Names;
-pub use super::store_slot::{Entry, Mismatch, Slot, agrees};
+pub(crate) use super::store_names::Names;
+pub(crate) use super::store_slot::{Entry, Mismatch, Slot, agrees};
 pub(crate) use super::store_state::Cause;
-pub use super::store_state::{Origin, Store};
+pub(crate) use super::store_state::{Origin, Store};
 
 use super::Model;
 use crate::etcd::{Request, TxnOp};
 use crate::history::{Call, Reply};
 
 /// The store as a model for the search, for histories without revisions.
-pub struct StoreModel<'a> {
+pub(crate) struct StoreModel<'a> {
     /// The order of the history's keys.
-    pub names: &'a Names,
+    pub(crate) names: &'a Names,
     /// The state of the store when the history began.
-    pub origin: Origin,
+    pub(crate) origin: Origin,
 }
 
 impl Model for StoreModel<'_> {
@@ -66,7 +66,7 @@ impl Model for StoreModel<'_> {
 
 /// Whether a request can change the store: its revision, its leases or its compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Changes {
+pub(crate) enum Changes {
     /// The request only reads.
     Never,
     /// The request may create a revision, depending on the store's contents. Or it creates none,
@@ -77,7 +77,7 @@ pub enum Changes {
 }
 
 /// Classifies a request without knowing the store or the reply.
-pub fn changes(request: &Request) -> Changes {
+pub(crate) fn changes(request: &Request) -> Changes {
     match request {
         Request::Put(_) => Changes::Surely,
         // The model has no clock, so a keep-alive changes nothing in it. `Other` is a request that

@@ -11,7 +11,7 @@ use crate::history::{Call, Datum, History, Key, Table, Value};
 
 /// The order of key names, which ranges follow.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Names {
+pub(crate) struct Names {
     /// For each key, its rank.
     rank: Vec<u32>,
     /// For each rank, its key.
@@ -25,7 +25,7 @@ pub struct Names {
 
 impl Names {
     /// Sorts the keys of a history by the bytes of their names.
-    pub fn new(history: &History) -> Names {
+    pub(crate) fn new(history: &History) -> Names {
         let mut looks_back = !history.watches.is_empty();
         let mut orders_values = false;
         for operation in &history.operations {

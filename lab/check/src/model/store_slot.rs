@@ -10,7 +10,7 @@ use crate::history::Value;
 
 /// What a key holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Slot {
+pub(crate) enum Slot {
     /// The history does not show whether the key exists, as for a key that it has neither read nor
     /// written yet.
     Unknown,
@@ -22,22 +22,22 @@ pub enum Slot {
 
 /// A key's value and metadata. A number that is not known is [`UNRECORDED`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// The value that was written last.
-    pub value: Value,
+    pub(crate) value: Value,
     /// The revision that created the key.
-    pub create: i64,
+    pub(crate) create: i64,
     /// The revision that last wrote the key.
-    pub modified: i64,
+    pub(crate) modified: i64,
     /// How often the key was written, starting at 1 with its creation.
-    pub version: i64,
+    pub(crate) version: i64,
     /// The ID of the key's lease, or 0 if it has none.
-    pub lease: i64,
+    pub(crate) lease: i64,
 }
 
 /// A reply that the store cannot have given. The text says how it differs from the right one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mismatch(pub String);
+pub(crate) struct Mismatch(pub String);
 
 impl Slot {
     /// The slot of an unknown key, after a read has returned it.
@@ -134,7 +134,7 @@ impl Slot {
 }
 
 /// Checks a pair from a reply against the store's entry. A number is compared only if both have it.
-pub fn agrees(entry: &Entry, pair: &KeyValue) -> Result<(), Mismatch> {
+pub(crate) fn agrees(entry: &Entry, pair: &KeyValue) -> Result<(), Mismatch> {
     let differs = |actual: i64, reported: i64| {
         actual != UNRECORDED && reported != UNRECORDED && actual != reported
     };

@@ -24,7 +24,7 @@ use crate::history::Key;
 
 /// Whether the store was empty when the history began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub(crate) enum Origin {
     /// The store was new: at revision 1, without keys.
     Fresh,
     /// The store was at this revision, with contents that are not known.
@@ -33,9 +33,9 @@ pub enum Origin {
 
 /// The keys and leases of the store, and its earlier revisions.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Store {
+pub(crate) struct Store {
     /// The revision of the last change of any key, or 1 in a new store.
-    pub revision: i64,
+    pub(crate) revision: i64,
     /// What each key holds, by its rank in [`Names`].
     slots: Vec<Slot>,
     /// `None` for a history that never looks back, which then needs no memory for the past.
@@ -46,7 +46,7 @@ pub struct Store {
     unknown_until: i64,
     /// The revision of the last compaction, which is the oldest that can be read; 0 before the
     /// first.
-    pub compacted: i64,
+    pub(crate) compacted: i64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -84,7 +84,7 @@ type Checked<T = ()> = Result<T, Mismatch>;
 
 impl Store {
     /// The store before the first operation of a history.
-    pub fn new(names: &Names, origin: Origin) -> Store {
+    pub(crate) fn new(names: &Names, origin: Origin) -> Store {
         let (revision, unknown_until, slot) = match origin {
             Origin::Fresh => (1, 0, Slot::Absent),
             Origin::Unknown(revision) => (revision, revision, Slot::Unknown),
@@ -101,12 +101,12 @@ impl Store {
     }
 
     /// What a key holds at the current revision.
-    pub fn slot(&self, names: &Names, key: Key) -> Slot {
+    pub(crate) fn slot(&self, names: &Names, key: Key) -> Slot {
         self.slots[names.rank(key)]
     }
 
     /// All keys of the history with what they hold, in the order of their names.
-    pub fn slots<'a>(&'a self, names: &'a Names) -> impl Iterator<Item = (Key, Slot)> + 'a {
+    pub(crate) fn slots<'a>(&'a self, names: &'a Names) -> impl Iterator<Item = (Key, Slot)> + 'a {
         names.keys().iter().copied().zip(self.slots.iter().copied())
     }
 
@@ -118,7 +118,7 @@ impl Store {
     }
 
     /// The leases that have keys, ascending. The expiry of one of them would create a revision.
-    pub fn expirable(&self) -> Vec<i64> {
+    pub(crate) fn expirable(&self) -> Vec<i64> {
         let mut leases: Vec<i64> = self.slots.iter().filter_map(Slot::lease).collect();
         leases.sort_unstable();
         leases.dedup();
@@ -133,7 +133,12 @@ impl Store {
 
     /// Executes `request`, and checks `reply` as far as it was recorded. A `reply` of `None` is
     /// unknown. After a mismatch the store may be half changed, and must not be used any more.
-    pub fn apply(&mut self, names: &Names, request: &Request, reply: Option<&Reply>) -> Checked {
+    pub(crate) fn apply(
+        &mut self,
+        names: &Names,
+        request: &Request,
+        reply: Option<&Reply>,
+    ) -> Checked {
         let effect = match reply.map(|reply| &reply.body) {
             Some(refusal) if refusal.is_refusal() => self.refuse(names, request, refusal)?,
             body => self.execute(names, request, body)?,
@@ -397,7 +402,7 @@ impl Store {
 
     /// Checks the reply to a read against the contents at its revision, and learns the unknown keys
     /// that it reveals.
-    pub fn range(&mut self, names: &Names, range: &Range, reply: &RangeReply) -> Checked {
+    pub(crate) fn range(&mut self, names: &Names, range: &Range, reply: &RangeReply) -> Checked {
         let limit = match range.limit {
             COUNT_ONLY => 0,
             // In etcd, a limit of 0 means no limit.
@@ -581,7 +586,7 @@ impl Store {
     }
 
     /// Ends a lease, by revocation or expiry. If it has keys, they are deleted at one new revision.
-    pub fn revoke(&mut self, lease: i64) {
+    pub(crate) fn revoke(&mut self, lease: i64) {
         if self.end_lease(lease) == Effect::Changed {
             self.revision += 1;
         }

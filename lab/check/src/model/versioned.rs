@@ -9,15 +9,15 @@ use super::Model;
 use crate::history::{Call, Datum, History, Reply, Value};
 
 /// One versioned register, at version 0 and without a value at first.
-pub struct Versioned<'a> {
+pub(crate) struct Versioned<'a> {
     /// The history. A read's reply has its version as a `Value`, which is an index into the
     /// history's table of values.
-    pub history: &'a History,
+    pub(crate) history: &'a History,
 }
 
 impl Versioned<'_> {
     /// The version in a read's reply as a number; `None` if it is nil, or anything but an integer.
-    pub fn number(&self, version: Value) -> Option<i64> {
+    pub(crate) fn number(&self, version: Value) -> Option<i64> {
         match self.history.value(version) {
             Datum::Int(number) => Some(*number),
             _ => None,

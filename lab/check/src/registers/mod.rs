@@ -15,14 +15,14 @@ pub(crate) mod timeouts;
 mod versioned;
 mod wrong_number;
 
-pub use plain::Registers;
+pub(crate) use plain::Registers;
 pub(crate) use wrong_number::explain_wrong_number;
 
 use crate::history::{History, ModelKind};
 
 /// The registers of a history of etcd's store, or of registers that count their writes; `None` for
 /// other models.
-pub fn of(history: &History) -> Option<Registers> {
+pub(crate) fn of(history: &History) -> Option<Registers> {
     match history.model {
         ModelKind::Etcd => Some(etcd::registers(history)),
         ModelKind::Versioned => Some(versioned::registers(history)),

@@ -5,18 +5,18 @@ use crate::verdict::{Edge, Exhausted, Limit, Verdict, Why};
 
 /// A history of plain registers that was derived from another history. A violation in it is a
 /// violation in the original.
-pub struct Registers {
+pub(crate) struct Registers {
     /// The reads, writes and compare-and-sets. Keys and processes have their original numbers, so
     /// that a verdict can name them. The table of values is new, because it holds the revisions or
     /// versions.
-    pub history: History,
+    pub(crate) history: History,
     /// For each operation, the position in the original history of the operation that it came from.
     /// A position repeats if that operation was split, as a read of a range is split into one read
     /// for each key.
-    pub origin: Vec<u32>,
+    pub(crate) origin: Vec<u32>,
     /// How often the conversion lost information, by splitting an operation or leaving something
     /// out. If this is more than 0, a level may hold for the registers and not for the original.
-    pub cut: usize,
+    pub(crate) cut: usize,
 }
 
 impl Registers {

@@ -3,8 +3,8 @@
 //! The conversion to plain registers replaces each value by its number. To the checkers, such a read
 //! then looks like a read of a value that nobody wrote, and they say so.
 
+use crate::describe::words;
 use crate::etcd::{self, KeyValue, ReplyBody, Request, TxnOp, TxnReply};
-use crate::explain::words;
 use crate::history::{Call, Datum, History, Key, ModelKind, Operation, Outcome, Reply, Value};
 use crate::verdict::Evidence;
 
@@ -31,7 +31,8 @@ pub(crate) fn explain_wrong_number(history: &History, evidence: &mut Evidence) {
             writes.extend(written(operation).into_iter().filter(is_same).map(|it| (write, it.2)));
         }
         let is_explained = writes.iter().any(|&(_, created)| created == number);
-        if let (Some(&(write, created)), Some(number), false) = (writes.first(), number, is_explained)
+        if let (Some(&(write, created)), Some(number), false) =
+            (writes.first(), number, is_explained)
         {
             let truth = match created {
                 Some(created) => format!("that value was written with {noun} {created}"),
@@ -88,7 +89,9 @@ fn written(operation: &Operation) -> Vec<Numbered> {
     };
     let number = number.filter(|number| *number > 0);
     let Call::Etcd(request) = &operation.call else {
-        return Vec::from_iter(operation.value_written().map(|value| (operation.key, value, number)));
+        return Vec::from_iter(
+            operation.value_written().map(|value| (operation.key, value, number)),
+        );
     };
     match &**request {
         Request::Put(put) => vec![(put.key, put.value, number)],

@@ -31,19 +31,20 @@ mod search;
 mod waits;
 mod witness;
 
-use crate::brute::OPERATIONS_MAX;
 use crate::budget::Budget;
 use crate::causal::order::{Readers, View};
 use crate::causal::saturate::{Ending, Rules};
 use crate::causal::violation::BadPattern;
-use crate::causal::{Analysis, convergence, holds, unfold, weak_causal};
-use crate::explain::shrink;
+use crate::causal::{Analysis, convergence, holds, shrink, unfold, weak_causal};
 use crate::history::{Clock, History, ModelKind};
 use crate::model::specification::{Respects, confirm};
 use crate::model::{Register, Versioned};
 use crate::reads_from::{Op, ReadsFrom, Undecidable};
 use crate::registers::{Registers, timeouts};
 use crate::verdict::{Exhausted, Limit, Verdict, Witness};
+
+/// With ambiguous reads, every order is tried, which is feasible for up to this many operations.
+const OPERATIONS_MAX: usize = 16;
 
 /// The name that reports give to the last step.
 const SEARCH_STEP: &str = "saturation, then search";
@@ -60,19 +61,7 @@ enum Judgement {
 }
 
 /// Whether the history is sequentially consistent, and the name of the step that decided.
-///
-/// ```
-/// use synod_check::{budget::Budget, generate::Script, sequential};
-///
-/// // Each process misses the other's write: no single order explains both.
-/// let history = Script::new()
-///     .write("p", "x", 4).read("p", "y", 0)
-///     .write("q", "y", 2).read("q", "x", 0)
-///     .history();
-/// let (verdict, _) = sequential::check(&history, &Budget::default());
-/// assert_eq!(verdict.decided(), Some(false));
-/// ```
-pub fn check(history: &History, budget: &Budget) -> (Verdict, String) {
+pub(crate) fn check(history: &History, budget: &Budget) -> (Verdict, String) {
     let reads_from = match ReadsFrom::of(history) {
         Ok(reads_from) => reads_from,
         Err(reason) => return check_without_reads_from(history, &reason, budget),
@@ -136,7 +125,8 @@ fn check_reads_from(
 
 /// Whether a history violates sequential consistency. It prepares no evidence, so it is faster than
 /// [`check`]. The error names the limit of the budget that was reached.
-pub fn violates(reads_from: &ReadsFrom, budget: &Budget) -> Result<bool, Exhausted> {
+#[cfg(test)]
+pub(crate) fn violates(reads_from: &ReadsFrom, budget: &Budget) -> Result<bool, Exhausted> {
     Ok(matches!(judge(reads_from, None, budget)?, Judgement::Violation(..)))
 }
 
@@ -266,10 +256,10 @@ fn no_order(reads_from: &ReadsFrom) -> BadPattern {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::brute;
     use crate::causal::order::Extra;
-    use crate::generate::{Random, tiny};
-    use crate::verdict::Level;
+    use crate::referees::brute;
+    use crate::referees::generate::{Random, tiny};
+    use crate::verdict::Property;
 
     /// The search agrees with brute force even without saturation before it. So its no-goods
     /// exclude no valid order.
@@ -292,7 +282,7 @@ mod tests {
             let ending = search::search(&reads_from, &readers, &extra, &rank, &Budget::default())
                 .expect("tiny");
             let found = matches!(ending, search::Ending::Order(_));
-            assert_eq!(Some(found), brute::holds(&history, Level::Sequential), "seed {seed}");
+            assert_eq!(Some(found), brute::holds(&history, Property::Sequential), "seed {seed}");
         }
     }
 }

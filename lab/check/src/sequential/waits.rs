@@ -187,8 +187,8 @@ fn cheapest_cycle(waits: &[Vec<Wait>], start: usize) -> Option<Vec<Choice>> {
 mod tests {
     use super::*;
     use crate::causal::order::{Extra, Readers};
-    use crate::generate::Script;
     use crate::reads_from::ReadsFrom;
+    use crate::referees::generate::Script;
 
     /// A no-good says that x=1 cannot go before both x=2 and x=3. That x=2 can never go first does
     /// not rule out every order: x=3 can, once the choice between the writes of z is undone.

@@ -71,14 +71,6 @@ impl Anomaly {
     ];
 
     /// The anomaly's name, with which the reason of a violation ends.
-    ///
-    /// ```
-    /// use synod_check::transactions::Anomaly;
-    ///
-    /// assert_eq!(Anomaly::WriteSkew.name(), "write skew (G2-item)");
-    /// let reason = "both saw the old value and both wrote: write skew (G2-item)";
-    /// assert_eq!(Anomaly::of(reason), Some(Anomaly::WriteSkew));
-    /// ```
     pub fn name(self) -> &'static str {
         match self {
             Anomaly::DirtyWrite => "dirty write (G0)",

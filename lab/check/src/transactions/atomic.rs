@@ -256,9 +256,9 @@ impl Reader<'_> {
 #[cfg(test)]
 mod tests {
     use crate::budget::Budget;
-    use crate::formats::{Options, read_all};
+    use crate::formats::Reader;
     use crate::transactions::Judge;
-    use crate::verdict::Level;
+    use crate::verdict::Property;
 
     /// Judges writers of two keys each, and a final read of all keys in descending order. The read
     /// finds `value` in each key, except that the key `missed` is still empty.
@@ -278,8 +278,8 @@ mod tests {
             reads.push(format!(r#"["r",{key},{found}]"#));
         }
         text += &line(reads.join(","), keys);
-        let histories = read_all(text.as_bytes(), "large", &Options::default()).expect("a history");
-        Judge::new(&histories[0], &Budget::default()).level(Level::ReadAtomic).decided()
+        let histories = Reader::default().read_all(text.as_bytes(), "large").expect("a history");
+        Judge::new(&histories[0], &Budget::default()).level(Property::ReadAtomic).decided()
     }
 
     #[test]

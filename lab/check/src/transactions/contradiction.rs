@@ -12,7 +12,7 @@ use hashbrown::HashSet;
 
 use super::anomaly::{Anomaly, Contradiction};
 use super::phrases::{KeyRead, Phrases, values_written};
-use crate::explain::{sentence, words};
+use crate::describe::{sentence, words};
 use crate::history::{History, Key, Outcome, Value};
 
 /// The sentence for a contradiction, with the name of the anomaly at the end.

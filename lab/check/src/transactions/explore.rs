@@ -17,7 +17,7 @@ use super::timely::{self, PieceCheck};
 use super::weak;
 use crate::budget::Budget;
 use crate::history::History;
-use crate::verdict::{Exhausted, Level, Limit};
+use crate::verdict::{Exhausted, Limit, Property};
 
 /// The number of attempts after which the verdict is unknown. An attempt judges the level with one
 /// more choice of a writer for an ambiguous read. A higher limit gives fewer unknown verdicts, and
@@ -51,7 +51,7 @@ pub(super) enum Outcome {
 /// Whether a piece, or another small history, certainly violates a level. It is false if the
 /// verdict is unknown, because callers take `true` as a proof.
 /// Snapshot isolation is judged in its plain form, without the order within a process.
-pub(super) fn violates(history: &History, level: Level, budget: &Budget<'_>) -> bool {
+pub(super) fn violates(history: &History, level: Property, budget: &Budget<'_>) -> bool {
     violates_with(history, level, Snapshots::AnyAge, budget)
 }
 
@@ -59,7 +59,7 @@ pub(super) fn violates(history: &History, level: Level, budget: &Budget<'_>) -> 
 /// its process.
 pub(super) fn violates_with(
     history: &History,
-    level: Level,
+    level: Property,
     snapshots: Snapshots,
     budget: &Budget<'_>,
 ) -> bool {
@@ -68,13 +68,13 @@ pub(super) fn violates_with(
 
 /// Like [`violates`], but the search never assumes real time. `timely` judges its pieces with this.
 /// A piece can be as large as its history, so assuming real time again could recurse without end.
-fn violates_without_time(history: &History, level: Level, budget: &Budget<'_>) -> bool {
+fn violates_without_time(history: &History, level: Property, budget: &Budget<'_>) -> bool {
     is_violated(history, level, Snapshots::AnyAge, budget, None)
 }
 
 fn is_violated(
     history: &History,
-    level: Level,
+    level: Property,
     snapshots: Snapshots,
     budget: &Budget<'_>,
     piece_check: Option<PieceCheck>,
@@ -105,7 +105,7 @@ fn is_violated(
 pub(super) fn explore(
     history: &History,
     facts: &Facts,
-    level: Level,
+    level: Property,
     budget: &Budget<'_>,
 ) -> Outcome {
     Explorer::new(history, level, budget, Some(violates_without_time)).judge(facts)
@@ -113,7 +113,7 @@ pub(super) fn explore(
 
 struct Explorer<'a, 'b> {
     history: &'a History,
-    level: Level,
+    level: Property,
     budget: &'a Budget<'b>,
     /// The writers that the current branch of the backtracking has fixed.
     chosen: ChosenWriters,
@@ -125,7 +125,7 @@ struct Explorer<'a, 'b> {
 impl<'a, 'b> Explorer<'a, 'b> {
     fn new(
         history: &'a History,
-        level: Level,
+        level: Property,
         budget: &'a Budget<'b>,
         piece_check: Option<PieceCheck>,
     ) -> Explorer<'a, 'b> {
@@ -141,7 +141,7 @@ impl<'a, 'b> Explorer<'a, 'b> {
     fn judge(&mut self, facts: &Facts) -> Outcome {
         let found = match self.level {
             // For these levels the reads determine all required edges, so no search is needed.
-            Level::ReadCommitted | Level::ReadAtomic | Level::Causal => {
+            Property::ReadCommitted | Property::ReadAtomic | Property::Causal => {
                 weak::check(self.history, facts, self.level, self.budget)
             }
             // The other levels need a search for an order. To find one sooner, `timely` may assume

@@ -12,7 +12,7 @@ use hashbrown::HashMap;
 use super::anomaly::Contradiction;
 use super::rows::Rows;
 use crate::history::{History, Operation, Value};
-use crate::verdict::Level;
+use crate::verdict::Property;
 
 /// Stands for the writer of a key's initial value, both as a transaction number and as a position.
 pub(super) const INITIAL: u32 = u32::MAX;
@@ -145,8 +145,8 @@ impl Facts {
 
     /// A non-repeatable read, if there is one and `level` forbids it. Only read committed allows
     /// such a read.
-    pub(super) fn unrepeatable_read_at(&self, level: Level) -> Option<&Contradiction> {
-        if level == Level::ReadCommitted { None } else { self.unrepeatable.as_ref() }
+    pub(super) fn unrepeatable_read_at(&self, level: Property) -> Option<&Contradiction> {
+        if level == Property::ReadCommitted { None } else { self.unrepeatable.as_ref() }
     }
 
     /// The writers of each key, ascending.

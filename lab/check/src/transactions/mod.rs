@@ -1,6 +1,6 @@
 //! Isolation levels of transactions over many keys, and the anomalies that violate them.
 //!
-//! The levels are those of [`Level::TRANSACTIONS`], and are defined there. Each requires an order
+//! The levels are those of [`Property::TRANSACTIONS`], and are defined there. Each requires an order
 //! that explains the reads. The replies force some transactions before others, and the order exists
 //! exactly if those precedences have no cycle (Adya, Liskov and O'Neil 2000). For example, T1 reads
 //! x=nil and writes y, while T2 reads y=nil and writes x. Each missed the other's write, so each
@@ -35,32 +35,24 @@
 
 pub(crate) mod anomaly;
 mod atomic;
-pub(crate) mod bank;
-mod brief;
 mod causes;
 mod contradiction;
 mod edges;
-mod effort;
 mod explore;
 mod extract;
 mod facts;
-mod gap;
-mod ledger;
 mod matrix;
 mod order;
 mod phrases;
 mod piece;
 mod precedence;
-mod reach;
 mod relations;
 mod rows;
 mod schedule;
 mod search;
 mod short_cycle;
-pub(crate) mod single;
 mod telling_cycle;
 mod timely;
-mod timeouts;
 mod topological;
 pub(crate) mod uncommitted;
 mod weak;
@@ -68,23 +60,21 @@ mod words;
 mod written;
 
 use crate::budget::Budget;
-use crate::explain::sentence;
-pub use crate::history::is_transactional;
+use crate::describe::sentence;
 use crate::history::{Clock, History};
 use crate::model::specification::{Respects, confirm};
-use crate::verdict::{Edge, Evidence, Exhausted, Level, Limit, Verdict, Witness};
+use crate::verdict::{Edge, Evidence, Exhausted, Limit, Property, Verdict, Witness};
 
-pub use anomaly::Anomaly;
+pub(crate) use anomaly::Anomaly;
 use anomaly::{Contradiction, FactsError};
-pub use brief::{branch, brief, next};
 use explore::{Outcome, explore, violates, violates_with};
 use extract::facts_of;
 use facts::{ChosenWriters, Facts, Snapshots};
 use piece::Piece;
-pub use words::step;
+pub(crate) use words::step;
 
 /// The name of the algorithm in reports.
-pub const ALGORITHM: &str = "dependencies";
+pub(crate) const ALGORITHM: &str = "dependencies";
 
 /// Judges strong session snapshot isolation (Daudjee and Salem 2006): snapshot isolation in which a
 /// transaction takes its snapshot after the previous transaction of its process has committed.
@@ -94,25 +84,11 @@ pub(crate) fn session_snapshot_isolation(history: &History, budget: &Budget<'_>)
     if let Ok(facts) = &mut judge.facts {
         facts.snapshots = Snapshots::FollowSession;
     }
-    judge.level(Level::SnapshotIsolation)
+    judge.level(Property::SnapshotIsolation)
 }
 
 /// Checks the levels of one history of transactions, one by one.
-///
-/// ```
-/// use synod_check::{budget::Budget, formats, transactions::Judge, verdict::Level};
-///
-/// let text = r#"
-/// {"process":0,"f":"txn","value":[["r","x",null],["w","y",1]],"start":0,"end":9}
-/// {"process":1,"f":"txn","value":[["r","y",null],["w","x",1]],"start":0,"end":9}
-/// "#;
-/// let options = formats::Options::default();
-/// let history = formats::read_all(text.as_bytes(), "skew", &options).unwrap().remove(0);
-/// let mut judge = Judge::new(&history, &Budget::default());
-/// assert_eq!(judge.level(Level::Serializable).decided(), Some(false));
-/// assert_eq!(judge.level(Level::SnapshotIsolation).decided(), Some(true));
-/// ```
-pub struct Judge<'a, 'b> {
+pub(crate) struct Judge<'a, 'b> {
     history: &'a History,
     budget: Budget<'b>,
     /// The write that each read saw, or the reason why that cannot be determined.
@@ -123,17 +99,17 @@ pub struct Judge<'a, 'b> {
 
 impl<'a, 'b> Judge<'a, 'b> {
     /// Finds the write that each read saw, which all levels need. The budget applies to each level.
-    pub fn new(history: &'a History, budget: &Budget<'b>) -> Judge<'a, 'b> {
+    pub(crate) fn new(history: &'a History, budget: &Budget<'b>) -> Judge<'a, 'b> {
         // No writers are chosen yet: a read of a value that several transactions wrote is assumed
         // to have seen the likeliest one. `explore` tries the others.
         let facts = facts_of(history, &ChosenWriters::default());
         Judge { history, budget: *budget, facts, pieces: Vec::new() }
     }
 
-    /// The verdict on one of [`Level::TRANSACTIONS`].
-    pub fn level(&mut self, level: Level) -> Verdict {
+    /// The verdict on one of [`Property::TRANSACTIONS`].
+    pub(crate) fn level(&mut self, level: Property) -> Verdict {
         // Of the levels of transactions, only this one depends on real time.
-        if level == Level::Linearizable && self.history.clock == Clock::PerProcess {
+        if level == Property::Linearizable && self.history.clock == Clock::PerProcess {
             let progress =
                 "the history records no real time, only the order inside each process".to_string();
             return Verdict::Unknown(Exhausted { limit: Limit::NoSharedClock, progress });
@@ -177,11 +153,11 @@ impl<'a, 'b> Judge<'a, 'b> {
     }
 
     /// Replays the order of a level at which transactions appear to run one after another.
-    fn confirmed(&self, level: Level, verdict: Verdict) -> Verdict {
+    fn confirmed(&self, level: Property, verdict: Verdict) -> Verdict {
         let respects = match level {
-            Level::Linearizable => Respects::RealTime,
-            Level::Sequential => Respects::Sessions,
-            Level::Serializable => Respects::Nothing,
+            Property::Linearizable => Respects::RealTime,
+            Property::Sequential => Respects::Sessions,
+            Property::Serializable => Respects::Nothing,
             _ => return verdict,
         };
         let all: Vec<u32> = (0..self.history.operations.len() as u32).collect();
@@ -199,7 +175,7 @@ impl<'a, 'b> Judge<'a, 'b> {
 
     /// Removes from a piece the transactions that its violation does not need, explains the rest,
     /// and keeps it for later levels.
-    fn evidence_of_piece(&mut self, piece: Piece, level: Level) -> Evidence {
+    fn evidence_of_piece(&mut self, piece: Piece, level: Property) -> Evidence {
         // The default is never used: without facts, `level` returns before it builds a piece.
         let snapshots = self.facts.as_ref().map_or(Snapshots::AnyAge, |facts| facts.snapshots);
         let mut violates_level =
@@ -228,7 +204,7 @@ impl<'a, 'b> Judge<'a, 'b> {
     fn explain(
         &self,
         piece: &Piece,
-        level: Level,
+        level: Property,
         snapshots: Snapshots,
     ) -> Option<(String, Vec<Edge>)> {
         // The same steps as in `level`: reads that are wrong by themselves need no cycle, so they
@@ -261,7 +237,7 @@ impl<'a, 'b> Judge<'a, 'b> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::formats::{Options, read_all};
+    use crate::formats::Reader;
 
     /// Read atomic tries the other writer of an ambiguous read, also if the reader saw the
     /// conflicting transaction only in the middle of a list.
@@ -276,10 +252,10 @@ mod tests {
 {"process":4,"f":"txn","value":[["r","l",[1,2]]],"start":8,"end":9}
 {"process":5,"f":"txn","value":[["r","l",[1,2]],["r","x",2]],"start":10,"end":11}
 "#;
-        let histories = read_all(text.as_bytes(), "mixed", &Options::default()).expect("a history");
+        let histories = Reader::default().read_all(text.as_bytes(), "mixed").expect("a history");
         let mut judge = Judge::new(&histories[0], &Budget::default());
-        assert_eq!(judge.level(Level::Serializable).decided(), Some(true));
-        assert_eq!(judge.level(Level::ReadAtomic).decided(), Some(true));
+        assert_eq!(judge.level(Property::Serializable).decided(), Some(true));
+        assert_eq!(judge.level(Property::ReadAtomic).decided(), Some(true));
     }
 
     /// A history of concurrent transactions, each given by its accesses and its other fields.
@@ -288,7 +264,7 @@ mod tests {
             format!(r#"{{"process":{process},"f":"txn","start":0,"value":{fields}}}"#) + "\n"
         };
         let text: String = transactions.iter().enumerate().map(line).collect();
-        read_all(text.as_bytes(), "concurrent", &Options::default()).expect("a history").remove(0)
+        Reader::default().read_all(text.as_bytes(), "concurrent").expect("a history").remove(0)
     }
 
     /// The piece of this cycle is the whole history, and is long enough for `timely`.
@@ -297,14 +273,14 @@ mod tests {
         let link = |key: u32| format!(r#"[["r",{key},null],["w",{},1]],"end":9"#, (key + 1) % 40);
         let history = concurrent(&(0..40).map(link).collect::<Vec<_>>());
         let mut judge = Judge::new(&history, &Budget::default());
-        assert_eq!(judge.level(Level::Serializable).decided(), Some(false));
-        assert_eq!(judge.level(Level::SnapshotIsolation).decided(), Some(true));
+        assert_eq!(judge.level(Property::Serializable).decided(), Some(false));
+        assert_eq!(judge.level(Property::SnapshotIsolation).decided(), Some(true));
     }
 
     /// Asserts that all levels hold if `expected` is `None`, and else that all give this reason.
     fn assert_reason(transactions: &[String], expected: Option<&str>) {
         let history = concurrent(transactions);
-        for level in Level::TRANSACTIONS {
+        for level in Property::TRANSACTIONS {
             match (Judge::new(&history, &Budget::default()).level(level), expected) {
                 (Verdict::Holds(_), None) => {}
                 (Verdict::Violated(found), Some(end)) if found.reason.ends_with(end) => {}

@@ -1,7 +1,7 @@
 //! The phrases from which sentences about transactions are built: "process 4 (line 7)", "x=[1 2]",
 //! "process 2's append of 3 to x".
 
-use crate::explain::words;
+use crate::describe::words;
 use crate::history::{Access, AccessKind, History, Key, Value};
 
 /// How many elements of a list are shown. A list can have thousands, and a sentence must stay

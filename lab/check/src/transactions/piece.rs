@@ -15,10 +15,10 @@
 use hashbrown::{HashMap, HashSet};
 
 use super::facts::{Facts, INITIAL};
-use crate::explain::reduce::minimize;
 use crate::history::{
     Access, AccessKind, Call, History, Key, Operation, Outcome, Reply, Table, Value,
 };
+use crate::reduce::minimize;
 
 /// How many accesses all trials together may look at. After that the piece stays as large as it is,
 /// which makes the evidence longer but not wrong.

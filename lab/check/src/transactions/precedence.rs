@@ -14,7 +14,7 @@
 use super::facts::{AppendOrder, Facts, INITIAL, ListRead, Snapshots};
 use super::rows::Rows;
 use crate::history::{History, NEVER, Time};
-use crate::verdict::Level;
+use crate::verdict::Property;
 
 /// The nodes of transactions are numbered from 0, and the helpers follow them.
 pub(super) struct PrecedenceGraph {
@@ -63,12 +63,13 @@ impl PrecedenceGraph {
     pub(super) fn of(
         history: &History,
         facts: &Facts,
-        level: Level,
+        level: Property,
         timely: Option<&[bool]>,
         reads: &Rows<RegisterRead>,
         writers: &Rows<u32>,
     ) -> PrecedenceGraph {
-        let shape = if level == Level::SnapshotIsolation { Shape::Snapshot } else { Shape::Serial };
+        let shape =
+            if level == Property::SnapshotIsolation { Shape::Snapshot } else { Shape::Serial };
         let transactions = facts.len() as u32;
         let nodes = match shape {
             Shape::Serial => transactions,
@@ -103,7 +104,7 @@ impl PrecedenceGraph {
         // session variant of snapshot isolation require that order. Linearizability has real time
         // instead.
         let has_sessions =
-            level == Level::Sequential || facts.snapshots == Snapshots::FollowSession;
+            level == Property::Sequential || facts.snapshots == Snapshots::FollowSession;
         if has_sessions {
             let mut add = |earlier, later| graph.add_dependency(earlier, later);
             facts.visit_session_order(history, &mut add);

@@ -18,13 +18,13 @@ use super::anomaly::Step;
 use super::facts::{AppendOrder, Facts, INITIAL, ListRead, Read, Snapshots};
 use super::matrix::Matrix;
 use crate::history::{Clock, History, Key, Time};
-use crate::verdict::{Level, Why};
+use crate::verdict::{Property, Why};
 
 /// The known dependencies. Transactions are named by their numbers in the [`Facts`].
 pub(super) struct Relations<'a> {
     history: &'a History,
     facts: &'a Facts,
-    level: Level,
+    level: Property,
     /// The number of transactions.
     pub(super) count: u32,
     /// For each ordered pair of transactions, the steps from the first to the second, at most one
@@ -56,7 +56,7 @@ fn commit(transaction: u32) -> u32 {
 impl<'a> Relations<'a> {
     /// The dependencies that the replies state, and the order of real time or of sessions if the
     /// level requires it. A session is the sequence of one process's transactions.
-    pub(super) fn of(history: &'a History, facts: &'a Facts, level: Level) -> Relations<'a> {
+    pub(super) fn of(history: &'a History, facts: &'a Facts, level: Property) -> Relations<'a> {
         let count = facts.len();
         let is_list = facts.list_keys();
         // Reads of lists are left out here. A list shows its version order, so `add_list` adds
@@ -191,14 +191,14 @@ impl<'a> Relations<'a> {
     fn add_required_time(&mut self) {
         let completed = |one: u32| self.facts.operation(self.history, one).completed;
         let (pairs, why) = match self.level {
-            Level::Sequential | Level::Causal => (self.session_pairs(), Why::Session),
-            Level::SnapshotIsolation if self.facts.snapshots == Snapshots::FollowSession => {
+            Property::Sequential | Property::Causal => (self.session_pairs(), Why::Session),
+            Property::SnapshotIsolation if self.facts.snapshots == Snapshots::FollowSession => {
                 (self.session_pairs(), Why::Session)
             }
             // A transaction ends with its reply here, so one that timed out precedes nothing. In
             // `order_as_written` it may end earlier, because that only picks a plausible version
             // order, while these steps must be required by the level.
-            Level::Linearizable => (self.real_time_pairs(completed), Why::RealTime),
+            Property::Linearizable => (self.real_time_pairs(completed), Why::RealTime),
             _ => return,
         };
         for (before, after) in pairs {
@@ -253,19 +253,19 @@ impl<'a> Relations<'a> {
 
     /// Orders one more pair of writes, and returns the level whose rules require that order. Weaker
     /// rules come first, because they are easier to follow. Returns `None` if no rule applies.
-    pub(super) fn infer_version_order(&mut self) -> Option<Level> {
+    pub(super) fn infer_version_order(&mut self) -> Option<Property> {
         // Only rules that the judged level implies may be used. Causal consistency includes
         // sessions, so neither snapshot isolation nor serializability implies it. A level that does
         // require sessions has their steps already.
-        let weakest_first: &[Level] = match self.level {
+        let weakest_first: &[Property] = match self.level {
             // A read may return any committed value, so it forces no order of writes.
-            Level::ReadCommitted => &[],
-            Level::ReadAtomic => &[Level::ReadAtomic],
-            Level::Causal => &[Level::ReadAtomic, Level::Causal],
-            Level::SnapshotIsolation => &[Level::ReadAtomic, Level::SnapshotIsolation],
+            Property::ReadCommitted => &[],
+            Property::ReadAtomic => &[Property::ReadAtomic],
+            Property::Causal => &[Property::ReadAtomic, Property::Causal],
+            Property::SnapshotIsolation => &[Property::ReadAtomic, Property::SnapshotIsolation],
             // The other levels need one serial order. That includes repeatable read, which has the
             // same verdict as serializability.
-            _ => &[Level::ReadAtomic, Level::SnapshotIsolation, Level::Serializable],
+            _ => &[Property::ReadAtomic, Property::SnapshotIsolation, Property::Serializable],
         };
         for &rules in weakest_first {
             let mut pairs = self.required_version_pairs(rules);
@@ -288,7 +288,7 @@ impl<'a> Relations<'a> {
     }
 
     /// The pairs `(older, newer)` of writers of one key that the rules of a level require.
-    fn required_version_pairs(&self, rules: Level) -> Vec<(u32, u32)> {
+    fn required_version_pairs(&self, rules: Property) -> Vec<(u32, u32)> {
         let happens_before = self.happens_before(rules);
         let mut pairs = Vec::new();
         // A read returns the newest write that is visible to it. So if the writer's commit precedes
@@ -304,7 +304,7 @@ impl<'a> Relations<'a> {
         }
         // At these levels two writers of a key do not overlap. So one that started before the other
         // committed cannot have come second.
-        if matches!(rules, Level::SnapshotIsolation | Level::Serializable) {
+        if matches!(rules, Property::SnapshotIsolation | Property::Serializable) {
             for (one, other) in self.pairs() {
                 let started_earlier = happens_before.has(start(one), commit(other));
                 if started_earlier && self.common_key(one, other).is_some() {
@@ -317,12 +317,12 @@ impl<'a> Relations<'a> {
 
     /// Which starts and commits precede which, by the known steps and the rules of a level. A write
     /// is *visible* to a read if the writer's commit precedes the reader's start.
-    fn happens_before(&self, rules: Level) -> Matrix {
+    fn happens_before(&self, rules: Property) -> Matrix {
         let mut order = Matrix::new(2 * self.count as usize);
         for transaction in 0..self.count {
             order.link(start(transaction), commit(transaction));
             // Under serializability the start and the commit are the same instant.
-            if rules == Level::Serializable {
+            if rules == Property::Serializable {
                 order.link(commit(transaction), start(transaction));
             }
         }
@@ -333,13 +333,13 @@ impl<'a> Relations<'a> {
                 // Under read atomic only a direct read makes a writer visible. So this uses `set`,
                 // which adds one pair, and not `link`, which also adds all that follows by
                 // transitivity.
-                (Level::ReadAtomic, Why::ReadsFrom) => order.set(commit(before), start(after)),
-                (Level::Causal, Why::ReadsFrom | Why::Session) => {
+                (Property::ReadAtomic, Why::ReadsFrom) => order.set(commit(before), start(after)),
+                (Property::Causal, Why::ReadsFrom | Why::Session) => {
                     order.link(commit(before), start(after));
                 }
                 // At these levels no other step makes a write visible. For example, a transaction
                 // can overwrite a value without having seen it.
-                (Level::ReadAtomic | Level::Causal, _) => {}
+                (Property::ReadAtomic | Property::Causal, _) => {}
                 // The reader took its snapshot before the write that it missed was committed.
                 (_, Why::Overwrites) => order.link(start(before), commit(after)),
                 // Under snapshot isolation and serializability, every other step means that the

@@ -26,7 +26,7 @@ use super::schedule::schedule;
 use super::short_cycle;
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
 use crate::history::History;
-use crate::verdict::{Level, Limit};
+use crate::verdict::{Limit, Property};
 
 /// The result of judging a level. Transactions are named by their numbers in the [`Facts`], which
 /// say whose write each read saw.
@@ -90,7 +90,7 @@ struct Search<'a, 'b> {
 pub(super) fn search(
     history: &History,
     facts: &Facts,
-    level: Level,
+    level: Property,
     timely: Option<&[bool]>,
     budget: &Budget<'_>,
 ) -> SearchOutcome {

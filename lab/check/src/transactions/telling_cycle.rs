@@ -21,7 +21,7 @@ use super::relations::Relations;
 use super::words;
 use crate::budget::Budget;
 use crate::history::{Access, AccessKind, History, Time};
-use crate::verdict::{Edge, Level, Why};
+use crate::verdict::{Edge, Property, Why};
 
 /// Above so many transactions no cycle is looked for. The relations have a size quadratic in it.
 const TRANSACTIONS_MAX: usize = 64;
@@ -70,7 +70,7 @@ pub(super) fn describe(
     piece: &Piece,
     whole: &History,
     facts: &Facts,
-    level: Level,
+    level: Property,
     budget: &Budget<'_>,
 ) -> Option<(String, Vec<Edge>)> {
     if facts.len() > TRANSACTIONS_MAX {
@@ -149,7 +149,7 @@ fn committed_by(history: &History, position: u32) -> Time {
 struct Finder<'a> {
     history: &'a History,
     facts: &'a Facts,
-    level: Level,
+    level: Property,
     budget: &'a Budget<'a>,
     /// For each operation of the piece, the result of [`committed_by`].
     committed: &'a [Time],
@@ -199,7 +199,7 @@ impl Finder<'_> {
             // be false once the rules of serializability have ordered two writes: snapshot
             // isolation does not require that order, so the name may be due to the inference. So
             // from here on only deserved names are accepted.
-            if rules_used == Level::Serializable {
+            if rules_used == Property::Serializable {
                 fallback = Names::Deserved;
             }
         }
@@ -248,7 +248,7 @@ impl Finder<'_> {
     fn lost_update(&self, relations: &Relations<'_>, names: Names) -> Option<Vec<Step>> {
         // These levels allow two transactions to write one key without seeing each other.
         let is_allowed =
-            matches!(self.level, Level::Causal | Level::ReadAtomic | Level::ReadCommitted);
+            matches!(self.level, Property::Causal | Property::ReadAtomic | Property::ReadCommitted);
         if is_allowed {
             return None;
         }
@@ -317,13 +317,13 @@ impl Finder<'_> {
     fn deserves_name(&self, cycle: &[Step]) -> bool {
         let (claimed, is_violated) = match of_cycle(cycle) {
             Anomaly::DirtyWrite | Anomaly::CircularFlow => {
-                (Level::ReadCommitted, &self.violates_read_committed)
+                (Property::ReadCommitted, &self.violates_read_committed)
             }
             Anomaly::LostUpdate | Anomaly::ReadSkew | Anomaly::LongFork => {
-                (Level::SnapshotIsolation, &self.violates_snapshot_isolation)
+                (Property::SnapshotIsolation, &self.violates_snapshot_isolation)
             }
             Anomaly::WriteSkew | Anomaly::AntiDependencies => {
-                (Level::Serializable, &self.violates_serializable)
+                (Property::Serializable, &self.violates_serializable)
             }
             // The other names are about real time or sessions, and claim nothing about isolation.
             _ => return true,
@@ -337,7 +337,7 @@ impl Finder<'_> {
 
 /// Whether a level forbids a cycle. Its steps of sessions or real time are ones that the level
 /// requires, because the relations contain no others.
-fn forbids(level: Level, cycle: &[Step]) -> bool {
+fn forbids(level: Property, cycle: &[Step]) -> bool {
     // The index wraps around, because the last step of a cycle is followed by the first.
     let is_anti_dependency = |at: usize| cycle[at % cycle.len()].why == Why::Overwrites;
     match (level, count_steps(cycle, Why::Overwrites)) {
@@ -345,16 +345,16 @@ fn forbids(level: Level, cycle: &[Step]) -> bool {
         (_, 0) => true,
         // Snapshot isolation allows a cycle with two anti-dependencies in a row (Cerone and Gotsman
         // 2016).
-        (Level::SnapshotIsolation, _) => {
+        (Property::SnapshotIsolation, _) => {
             !(0..cycle.len()).any(|at| is_anti_dependency(at) && is_anti_dependency(at + 1))
         }
         // A reader missed a write of a transaction that it read from.
-        (Level::ReadAtomic, 1) => cycle.len() == 2 && count_steps(cycle, Why::ReadsFrom) == 1,
+        (Property::ReadAtomic, 1) => cycle.len() == 2 && count_steps(cycle, Why::ReadsFrom) == 1,
         // A reader missed a write in its causal past. Only reads and sessions lead into that past:
         // a transaction can overwrite a value without having seen it.
-        (Level::Causal, 1) => count_steps(cycle, Why::WriteOrder) == 0,
+        (Property::Causal, 1) => count_steps(cycle, Why::WriteOrder) == 0,
         // These levels allow a reader to miss a write in all other cases.
-        (Level::ReadCommitted | Level::ReadAtomic | Level::Causal, _) => false,
+        (Property::ReadCommitted | Property::ReadAtomic | Property::Causal, _) => false,
         // The other levels need one serial order of the transactions, which any cycle rules out.
         _ => true,
     }

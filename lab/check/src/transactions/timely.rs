@@ -18,7 +18,7 @@ use super::piece::{Piece, with_sources};
 use super::search::{SearchOutcome, search};
 use crate::budget::Budget;
 use crate::history::{Clock, History, Time};
-use crate::verdict::Level;
+use crate::verdict::Property;
 
 /// Fewer transactions are searched without real time, because repeated tries would cost more than
 /// they save. The exact number affects only how the time is spent.
@@ -35,12 +35,12 @@ const WORK_MAX: usize = 8_000_000;
 /// Each try gets the budget's steps divided by this. A try that needs more is no shortcut.
 const TRY_BUDGET_DIVISOR: u64 = 16;
 
-/// Strict serializability, which is `Level::Linearizable`, gets the budget's steps divided by this.
+/// Strict serializability, which is `Property::Linearizable`, gets the budget's steps divided by this.
 /// If they do not suffice, the caller turns to the general search for a linearization.
 const STRICT_BUDGET_DIVISOR: u64 = 4;
 
 /// Says whether a small history certainly violates a level. It must not assume real time itself.
-pub(super) type PieceCheck = fn(&History, Level, &Budget<'_>) -> bool;
+pub(super) type PieceCheck = fn(&History, Property, &Budget<'_>) -> bool;
 
 /// Looks for an order that satisfies a level, with real time where that is required or helps.
 /// `piece_check` judges the transactions of a contradiction by themselves. Without it, real time is
@@ -48,12 +48,12 @@ pub(super) type PieceCheck = fn(&History, Level, &Budget<'_>) -> bool;
 pub(super) fn find(
     history: &History,
     facts: &Facts,
-    level: Level,
+    level: Property,
     budget: &Budget<'_>,
     piece_check: Option<PieceCheck>,
 ) -> SearchOutcome {
     // This level requires real time, so nobody is let off.
-    if level == Level::Linearizable {
+    if level == Property::Linearizable {
         let share = Budget { steps_max: budget.steps_max / STRICT_BUDGET_DIVISOR, ..*budget };
         return search(history, facts, level, Some(&vec![true; facts.len()]), &share);
     }

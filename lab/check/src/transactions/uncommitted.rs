@@ -15,21 +15,20 @@
 
 use super::{short_cycle, topological};
 use crate::budget::Budget;
-use crate::evidence::{evidence, who};
-use crate::explain::words::quoted;
-use crate::guarantees::finding::{Guarantee, GuaranteeFinding};
+use crate::describe::words::quoted;
+use crate::evidence::{evidence, timed_finding, who};
 use crate::history::{Access, AccessKind, Datum, History, Key, ModelKind, Value};
-use crate::verdict::{Evidence, Exhausted, Level, Limit, Report, Verdict};
+use crate::verdict::{Evidence, Exhausted, Finding, Limit, Property, Report, Verdict};
 
 type Map<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;
 
 /// The verdict on a history of transactions whose other levels are in `report`.
-pub(crate) fn judge(history: &History, report: &Report, budget: &Budget<'_>) -> GuaranteeFinding {
+pub(crate) fn judge(history: &History, report: &Report, budget: &Budget<'_>) -> Finding {
     let run = |algorithm, check: fn(&History) -> Verdict| {
-        GuaranteeFinding::of(Guarantee::ReadUncommitted, algorithm, history, budget, check)
+        timed_finding(Property::ReadUncommitted, algorithm, history, budget, check)
     };
     // Read committed forbids dirty writes too, so its verdict saves the check if it holds.
-    if report.decided(Level::ReadCommitted) == Some(true) {
+    if report.implied(Property::ReadCommitted) == Some(true) {
         run("implied by read_committed", |_| Verdict::holds())
     } else if history.model == ModelKind::Bank {
         run("none", |_| {
@@ -337,6 +336,7 @@ impl Graph<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::formats::Reader;
 
     #[test]
     fn an_unread_append_follows_the_list_that_shows_its_transaction() {
@@ -349,7 +349,7 @@ mod tests {
 "#
             );
             let options = crate::formats::Options::default();
-            let histories = crate::formats::read_all(text.as_bytes(), "lists", &options);
+            let histories = Reader::new(options.clone()).read_all(text.as_bytes(), "lists");
             check(&histories.expect("a history")[0]).err().map(|evidence| evidence.operations)
         };
         assert_eq!(check_read("[1,3]"), Some(vec![0, 1, 2]));

@@ -28,14 +28,14 @@ use super::search::SearchOutcome;
 use super::{atomic, short_cycle, topological};
 use crate::budget::Budget;
 use crate::history::History;
-use crate::verdict::Level;
+use crate::verdict::Property;
 
 /// Judges one of the three levels. If it holds, the returned order is empty: the absence of a cycle
 /// decides the level, so no order is kept.
 pub(super) fn check(
     history: &History,
     facts: &Facts,
-    level: Level,
+    level: Property,
     budget: &Budget<'_>,
 ) -> SearchOutcome {
     // First come the edges along which a transaction learns of another. A read of the initial value
@@ -51,7 +51,7 @@ pub(super) fn check(
     // Only causal consistency has sessions. It also needs the helpers, because the reader of a list
     // has every writer of that list in its causal past. The other levels only need those writers to
     // precede the reader. That follows from the order of appends and the last writer's edge.
-    if level == Level::Causal {
+    if level == Property::Causal {
         facts.visit_session_order(history, &mut |earlier, later| edges.add(earlier, later));
         prefixes = add_list_prefixes(facts, &mut nodes, &mut edges);
     }
@@ -62,8 +62,8 @@ pub(super) fn check(
     // without having seen it.
     add_append_orders(facts, &mut edges);
     let inferred = match level {
-        Level::ReadAtomic => atomic::infer_edges(facts, &mut edges),
-        Level::Causal => CausalOrder::new(facts, nodes, &edges.all()[..causal_edges])
+        Property::ReadAtomic => atomic::infer_edges(facts, &mut edges),
+        Property::Causal => CausalOrder::new(facts, nodes, &edges.all()[..causal_edges])
             .and_then(|order| order.infer_edges(history, &prefixes, budget, &mut edges)),
         // Read committed has no further edges.
         _ => Ok(()),

@@ -205,20 +205,7 @@ fn clause(phrases: &Phrases<'_>, step: &Step) -> Option<String> {
 }
 
 /// One step of a proof about transactions, with the key that shows it.
-///
-/// ```
-/// use synod_check::{formats, transactions, verdict::{Edge, Why}};
-///
-/// let text = r#"
-/// {"process":0,"f":"txn","value":[["w","x",1]],"start":0,"end":1}
-/// {"process":1,"f":"txn","value":[["r","x",1],["r","y",null]],"start":2,"end":3}
-/// "#;
-/// let options = formats::Options::default();
-/// let history = formats::read_all(text.as_bytes(), "two", &options).unwrap().remove(0);
-/// let edge = Edge { before: 0, after: 1, why: Why::ReadsFrom };
-/// assert_eq!(transactions::step(&history, &edge), "process 1 read x=1 from process 0");
-/// ```
-pub fn step(history: &History, edge: &Edge) -> String {
+pub(crate) fn step(history: &History, edge: &Edge) -> String {
     let phrases = Phrases { history, among: vec![edge.before, edge.after] };
     let mut step = Step::new(edge.before, edge.after, edge.why, None);
     let best = best_key(&phrases, &step);

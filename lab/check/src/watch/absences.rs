@@ -169,7 +169,12 @@ impl<'a> Facts<'a> {
         let revision = reply.revision;
         match (request, &reply.body) {
             (Request::Put(put), _) => {
-                self.ordered.push((revision, Phase::Change, position, Fact::Put(put.key, put.lease)));
+                self.ordered.push((
+                    revision,
+                    Phase::Change,
+                    position,
+                    Fact::Put(put.key, put.lease),
+                ));
             }
             (Request::Delete(delete), body) => {
                 let keys = Keys { key: delete.key, end: delete.end };
@@ -237,7 +242,8 @@ impl<'a> Facts<'a> {
             self.ordered.push((revision, Phase::Change, position, fact));
         }
         // The comparisons and the first reads saw the store before the transaction's own changes.
-        let is_write = |step| matches!(step, (&TxnOp::Put(_), _) | (_, Some(&TxnReply::Deleted(1..))));
+        let is_write =
+            |step| matches!(step, (&TxnOp::Put(_), _) | (_, Some(&TxnReply::Deleted(1..))));
         let phase = if steps().any(is_write) {
             Phase::Before
         } else if steps().all(is_read) {

@@ -5,9 +5,9 @@
 //! revision, or at a later one. The check sorts the events by their arrival, and makes one pass
 //! over the operations.
 
+use crate::describe::words;
 use crate::etcd::{ReplyBody, Request, TxnOp, TxnReply, WatchEvent};
 use crate::evidence::evidence;
-use crate::explain::words;
 use crate::history::{Call, Clock, History, Operation, Reply, Time};
 use crate::verdict::Evidence;
 

@@ -76,7 +76,11 @@ pub(super) fn check(history: &History) -> Verdict {
     }
     let facts = Facts::of(history);
     let is_early = |absence| gone_early(history, &leases, &facts, &absence);
-    facts.absences(history).into_iter().find_map(is_early).map_or_else(Verdict::holds, Verdict::Violated)
+    facts
+        .absences(history)
+        .into_iter()
+        .find_map(is_early)
+        .map_or_else(Verdict::holds, Verdict::Violated)
 }
 
 /// Evidence that a reply lacked a key before its lease can have expired.

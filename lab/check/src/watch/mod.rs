@@ -1,7 +1,7 @@
 //! Checks the watches and leases in a recorded history of etcd.
 //!
 //! The first six of the nine watch guarantees are from etcd's "API guarantees", and the other three
-//! from its robustness suite. [`Guarantee`](crate::guarantees::Guarantee) defines each.
+//! from its robustness suite. [`Property`] defines each.
 //!
 //! - `record` collects every change that any stream or reply reported.
 //! - `streams` checks each stream by itself, and against that record. This can refute a guarantee
@@ -18,17 +18,18 @@ mod log;
 mod record;
 mod streams;
 
+use std::time::Duration;
+
 use self::record::Record;
 use crate::budget::Budget;
 use crate::doubts::{self, is_grant};
 use crate::etcd::{DeleteRange, RangeEnd, Request, TxnOp};
 use crate::history::{Call, Datum, History, Outcome, Withholds};
-pub use crate::verdict::WatchFinding;
-use crate::verdict::{Evidence, Exhausted, Limit, Verdict};
+use crate::verdict::{Evidence, Exhausted, Finding, Limit, Property, Verdict};
 
 /// The guarantees' names, in the order of the findings. The function of the same name in `streams`
 /// states each guarantee. If leases were recorded, a finding on `lease-timing` follows these.
-pub const GUARANTEES: [&str; 9] = [
+pub(crate) const GUARANTEES: [&str; 9] = [
     "ordered",
     "unique",
     "atomic",
@@ -40,19 +41,21 @@ pub const GUARANTEES: [&str; 9] = [
     "created",
 ];
 
-/// A finding on each of [`GUARANTEES`] if the history has watch streams, and one on `lease-timing`
-/// if it has a request for a lease.
-pub fn check(history: &History) -> Vec<WatchFinding> {
-    check_within(history, &Budget::default())
+/// The verdict on one of [`GUARANTEES`], or on "lease-timing".
+struct StreamFinding {
+    guarantee: &'static str,
+    verdict: Verdict,
 }
 
-pub(crate) fn check_within(history: &History, budget: &Budget<'_>) -> Vec<WatchFinding> {
+/// A finding on each of [`GUARANTEES`] if the history has watch streams, and one on the timing of
+/// leases if it has a request for a lease.
+pub(crate) fn check(history: &History, budget: &Budget<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     if !history.watches.is_empty() {
         let record = Record::of(history);
         for guarantee in GUARANTEES {
             let verdict = judge_streams(history, &record, guarantee);
-            findings.push(WatchFinding { guarantee, verdict });
+            findings.push(StreamFinding { guarantee, verdict });
         }
         // A history of streams alone has no log, which the report says.
         if !history.operations.is_empty() {
@@ -62,13 +65,19 @@ pub(crate) fn check_within(history: &History, budget: &Budget<'_>) -> Vec<WatchF
     }
     // This does not depend on watches: replies alone can show a renewal after a revocation.
     if history.operations.iter().any(is_grant) {
-        findings.push(WatchFinding { guarantee: "lease-timing", verdict: leases::check(history) });
+        findings.push(StreamFinding { guarantee: "lease-timing", verdict: leases::check(history) });
     }
     let kinds = [Withholds::AllVerdicts, Withholds::WatchVerdicts];
     if let Some(unknown) = kinds.into_iter().find_map(|kind| doubts::withheld(history, kind)) {
         findings.iter_mut().for_each(|finding| finding.verdict = unknown.clone());
     }
-    findings
+    let named = |StreamFinding { guarantee, verdict }| Finding {
+        property: Property::by_name(guarantee).expect("each guarantee is a property"),
+        verdict,
+        algorithm: "watches".into(),
+        elapsed: Duration::ZERO,
+    };
+    findings.into_iter().map(named).collect()
 }
 
 /// Corrects the verdict that the replies of a history are linearizable, if a request has missed a
@@ -76,13 +85,13 @@ pub(crate) fn check_within(history: &History, budget: &Budget<'_>) -> Vec<WatchF
 pub(crate) fn with_arrivals(
     history: &History,
     of_replies: Verdict,
-    findings: impl FnOnce() -> Vec<WatchFinding>,
+    findings: impl FnOnce() -> Vec<Finding>,
 ) -> Verdict {
     if of_replies.decided() == Some(false) {
         return of_replies;
     }
     let Some(evidence) = arrivals::missed_event(history) else { return of_replies };
-    let reliable = findings().into_iter().find(|finding| finding.guarantee == "reliable");
+    let reliable = findings().into_iter().find(|finding| finding.property == Property::Reliable);
     match reliable.and_then(|finding| finding.verdict.decided()) {
         Some(true) => Verdict::Violated(evidence),
         // The watch may have invented the event, and is reported for that.
@@ -96,8 +105,8 @@ pub(crate) fn with_arrivals(
 
 /// etcd refuses a transaction that puts a key and deletes it, except if the deleted range has no
 /// end. The key then has two events in one revision, which these guarantees cannot judge.
-fn withhold_for_double_changes(history: &History, findings: &mut [WatchFinding]) {
-    let is_affected = |finding: &&mut WatchFinding| {
+fn withhold_for_double_changes(history: &History, findings: &mut [StreamFinding]) {
+    let is_affected = |finding: &&mut StreamFinding| {
         ["unique", "reliable", "previous", "created"].contains(&finding.guarantee)
             && finding.verdict.decided() == Some(false)
     };
@@ -134,13 +143,13 @@ fn line_of_double_change(history: &History) -> Option<u32> {
 fn confirm_by_log(
     history: &History,
     record: &Record<'_>,
-    findings: &mut [WatchFinding],
+    findings: &mut [StreamFinding],
     budget: &Budget<'_>,
 ) {
-    let is_open = |finding: &&mut WatchFinding| {
+    let is_open = |finding: &&mut StreamFinding| {
         log::GUARANTEES.contains(&finding.guarantee) && finding.verdict.decided() == Some(true)
     };
-    let open: Vec<&mut WatchFinding> = findings.iter_mut().filter(is_open).collect();
+    let open: Vec<&mut StreamFinding> = findings.iter_mut().filter(is_open).collect();
     let guarantees: Vec<&str> = open.iter().map(|finding| finding.guarantee).collect();
     for (finding, verdict) in open.into_iter().zip(log::check(history, record, &guarantees, budget))
     {

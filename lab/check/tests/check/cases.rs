@@ -6,9 +6,9 @@
 use std::path::Path;
 
 use synod_check::budget::Budget;
-use synod_check::formats::{Options, read_all};
-use synod_check::verdict::Level;
-use synod_check::{explain, ladder};
+use synod_check::formats::Reader;
+use synod_check::verdict::Property;
+use synod_check::{Wanted, check, explain};
 
 /// The phrases that the explanations of some cases must contain.
 const SAYS: [(&str, &[&str]); 5] = [
@@ -30,7 +30,7 @@ fn every_case_is_judged_rightly() {
         let [name, _, verdict] = fields[..] else { panic!("three fields: {line}") };
         let bytes = std::fs::read(directory.join(name)).expect(name);
         judged += 1;
-        let read = read_all(&bytes[..], name, &Options::default());
+        let read = Reader::default().read_all(&bytes[..], name);
         // Only one case is refused. Its second line has a field "stop" instead of "end", and the
         // error must name that line, that field, and the fields that exist.
         if verdict.starts_with("refused") {
@@ -44,23 +44,23 @@ fn every_case_is_judged_rightly() {
             continue;
         }
         let history = read.expect(name).remove(0);
-        let report = ladder::check(&history, &Budget::default());
+        let report = check(&history, Wanted::All, &Budget::default());
         let holds = |level| report.finding(level).and_then(|finding| finding.verdict.decided());
         if verdict.starts_with("sequentially") {
             assert_eq!(
-                (holds(Level::Linearizable), holds(Level::Sequential)),
+                (holds(Property::Linearizable), holds(Property::Sequential)),
                 (Some(false), Some(true)),
                 "{name}"
             );
         } else {
             assert_eq!(
-                holds(Level::Linearizable),
+                holds(Property::Linearizable),
                 Some(!verdict.starts_with("not")),
                 "{name}: {verdict}"
             );
         }
-        let finding = report.finding(Level::Linearizable).expect("it is judged");
-        let words = explain::explain(&history, finding);
+        let finding = report.finding(Property::Linearizable).expect("it is judged");
+        let words = explain::explain(&history, finding, &Budget::default());
         if let Some((_, phrases)) = SAYS.iter().find(|(case, _)| *case == name) {
             assert!(phrases.iter().all(|phrase| words.contains(phrase)), "{name}: {words}");
         }

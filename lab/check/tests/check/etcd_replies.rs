@@ -1,9 +1,11 @@
 //! Histories of etcd's store that begin late or have unusual fields get no wrong verdict, and the
 //! report names what was not compared.
 
-use synod_check::assessment::{Assessment, Recording, Requirement};
 use synod_check::budget::Budget;
 use synod_check::formats::Reader;
+use synod_check::history::History;
+use synod_check::verdict::Property;
+use synod_check::{Wanted, check};
 
 /// One line of a history. Each operation has a process of its own.
 fn operation(start: u64, end: u64, request: &str, reply: &str) -> String {
@@ -11,13 +13,13 @@ fn operation(start: u64, end: u64, request: &str, reply: &str) -> String {
     format!("{{{times},\"request\":{request},\"reply\":{reply}}}\n")
 }
 
-fn recording(lines: &[&str]) -> Recording {
+fn recording(lines: &[&str]) -> History {
     Reader::default().read_all(lines.concat().as_bytes(), "test").unwrap().remove(0)
 }
 
 fn decided(lines: &[&str], requirement: &str) -> Option<bool> {
-    let requirement = Requirement::by_name(requirement).unwrap();
-    Assessment::of(&recording(lines), &Budget::default()).decided(requirement)
+    let requirement = Property::by_name(requirement).unwrap();
+    check(&recording(lines), Wanted::All, &Budget::default()).decided(requirement)
 }
 
 const GRANT: &str = r#"{"lease_grant":{"id":4,"ttl":5}}"#;
@@ -82,7 +84,7 @@ fn an_unknown_field_of_a_request_withholds_the_verdict() {
 }
 
 fn warnings(lines: &[&str]) -> String {
-    let report = Assessment::of(&recording(lines), &Budget::default()).report;
+    let report = check(&recording(lines), Wanted::All, &Budget::default());
     report.warnings.into_iter().map(|warning| warning.message + "\n").collect()
 }
 
@@ -141,10 +143,10 @@ fn an_old_pair_is_compared_at_old_revisions() {
 #[test]
 fn the_deadline_stops_the_reads_of_one_revision() {
     let read = |n: u64| operation(2 * n, 2 * n + 1, r#"{"range":{"key":"x"}}"#, AT_40);
-    let history = recording(&[&(0..200).map(read).collect::<String>()]).history;
+    let history = recording(&[&(0..200).map(read).collect::<String>()]);
     let expired = Budget { deadline: Some(std::time::Duration::ZERO), ..Budget::default() };
     for (budget, expected) in [(Budget::default(), Some(true)), (expired, None)] {
-        assert_eq!(synod_check::linearizable::check(&history, &budget).0.decided(), expected);
+        assert_eq!(crate::common::linearizability(&history, &budget).verdict.decided(), expected);
     }
 }
 

@@ -1,11 +1,13 @@
 //! The example histories of the README and the docs are imported correctly and get the correct
 //! verdict, with an explanation.
 
+use synod_check::Wanted;
 use synod_check::budget::Budget;
+use synod_check::check;
+use synod_check::explain;
 use synod_check::history::History;
 use synod_check::history::ModelKind::{self, *};
-use synod_check::verdict::{Level, Verdict};
-use synod_check::{explain, ladder, reading};
+use synod_check::verdict::{Property, Verdict};
 
 fn example(name: &str) -> History {
     let path = format!("{}/histories/{name}", env!("CARGO_MANIFEST_DIR"));
@@ -38,8 +40,8 @@ fn examples_are_read_judged_and_explained() {
     for (name, model, says) in EXAMPLES {
         let history = example(name);
         assert_eq!(history.model, model, "{name}");
-        let report = ladder::check(&history, &Budget::default());
-        let finding = report.finding(Level::Linearizable).expect("it is judged");
+        let report = check(&history, Wanted::All, &Budget::default());
+        let finding = report.finding(Property::Linearizable).expect("it is judged");
         if !says.is_empty() {
             let is_linearizable = says == "linearizable";
             assert_eq!(
@@ -52,7 +54,7 @@ fn examples_are_read_judged_and_explained() {
         let brief = explain::in_brief(&history, &report);
         assert!(brief.contains(says), "{name}: {brief}");
         if let Verdict::Violated(_) = finding.verdict {
-            let whole = explain::explain(&history, finding);
+            let whole = explain::explain(&history, finding, &Budget::default());
             let headline = whole.lines().next().map(str::to_lowercase);
             assert!(headline.is_some_and(|line| line.contains(&says.to_lowercase())), "{whole}");
         }
@@ -63,9 +65,6 @@ fn examples_are_read_judged_and_explained() {
 #[test]
 fn a_report_says_what_was_read() {
     let sets = example("sets-by-key.edn");
-    assert_eq!(
-        (reading::read_as(&sets), reading::unanswered(&sets)),
-        ("a set, one for each key".into(), 1)
-    );
-    assert_eq!(reading::read_as(&example("stale-read.edn")), "a register");
+    assert_eq!((sets.read_as(), sets.unanswered()), ("a set, one for each key".into(), 1));
+    assert_eq!(example("stale-read.edn").read_as(), "a register");
 }

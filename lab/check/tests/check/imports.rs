@@ -3,10 +3,10 @@
 
 use proptest::prelude::*;
 use synod_check::budget::Budget;
-use synod_check::formats::{Format, ImportError, Options, detect, read_all};
+use synod_check::formats::{Format, ImportError, Options, Reader, detect};
 use synod_check::history::*;
-use synod_check::ladder;
-use synod_check::verdict::Level;
+use synod_check::verdict::Property;
+use synod_check::{Wanted, check};
 
 /// Small valid inputs, each with a name and the format that it must be detected as. Knossos,
 /// Porcupine, Elle and dbcop are other checkers, and "robustness" is a report of etcd's robustness
@@ -72,7 +72,7 @@ const VALID: [(&str, Format, &str); 9] = [
 ];
 
 fn import(text: &[u8]) -> Result<Vec<History>, ImportError> {
-    read_all(text, "test", &Options::default())
+    Reader::default().read_all(text, "test")
 }
 
 fn refused(text: &[u8]) -> ImportError {
@@ -90,9 +90,9 @@ fn every_format_is_told_read_and_judged() {
         assert_eq!(detect(text.as_bytes()), Ok(format), "{name}");
         let histories = import(text.as_bytes()).unwrap_or_else(|error| panic!("{name}: {error}"));
         assert_eq!(histories.len(), 1, "{name}");
-        let report = ladder::check(&histories[0], &Budget::default());
+        let report = check(&histories[0], Wanted::All, &Budget::default());
         // A smaller level is a stronger one. `None` is smaller still, so the next line excludes it.
-        assert!(report.strongest() <= Some(Level::Sequential), "{name}: {report:?}");
+        assert!(report.strongest() <= Some(Property::Sequential), "{name}: {report:?}");
         assert!(report.strongest().is_some(), "{name}");
         assert!(
             report.watch.iter().all(|finding| finding.verdict.decided() == Some(true)),
@@ -217,7 +217,7 @@ proptest! {
     fn random_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         let _ = import(&bytes);
         for (format, _) in Format::ALL {
-            let _ = read_all(&bytes[..], "random", &Options { format: Some(format), ..Options::default() });
+            let _ = Reader::new(Options { format: Some(format), ..Options::default() }).read_all(&bytes[..], "random");
         }
     }
 
@@ -249,10 +249,10 @@ proptest! {
         }
         for format in [None, Some(VALID[which].1)] {
             let options = Options { format, ..Options::default() };
-            if let Ok(histories) = read_all(&bytes[..], "mutated", &options) {
+            if let Ok(histories) = Reader::new(options.clone()).read_all(&bytes[..], "mutated") {
                 for history in &histories {
                     let budget = Budget { steps_max: 10_000, ..Budget::default() };
-                    let report = ladder::check(history, &budget);
+                    let report = check(history, Wanted::All, &budget);
                     let _ = synod_check::json::line(history, &report);
                 }
             }

@@ -1,17 +1,17 @@
 //! The check of all levels at once is right about small histories in which a wrong verdict is
 //! tempting.
 
+use synod_check::Wanted;
 use synod_check::budget::Budget;
-use synod_check::ladder;
-use synod_check::verdict::{Level, Report, Verdict};
+use synod_check::verdict::{Property, Report, Verdict};
 
 use crate::common::history;
 
 fn check(text: &str) -> Report {
-    ladder::check(&history(text), &Budget::default())
+    synod_check::check(&history(text), Wanted::All, &Budget::default())
 }
 
-fn holds(report: &Report, level: Level) -> Option<bool> {
+fn holds(report: &Report, level: Property) -> Option<bool> {
     report.finding(level).and_then(|finding| finding.verdict.decided())
 }
 
@@ -25,8 +25,8 @@ fn a_stale_etcd_read_is_sequential() {
 {"process":1,"start":4,"end":5,"request":{"range":{"key":"a"}},"reply":{"revision":2,"pairs":[{"key":"a","value":"1","mod":2}],"count":1}}
 "#;
     let report = check(text);
-    assert_eq!(holds(&report, Level::Linearizable), Some(false));
-    assert_eq!(report.strongest(), Some(Level::Sequential));
+    assert_eq!(holds(&report, Property::Linearizable), Some(false));
+    assert_eq!(report.strongest(), Some(Property::Sequential));
 }
 
 /// A process that reads an older revision of etcd after a newer one violates monotonic reads. The
@@ -40,11 +40,11 @@ fn an_etcd_read_that_goes_back_breaks_monotonic_reads() {
 {"process":1,"start":6,"end":7,"request":{"range":{"key":"a","serializable":true}},"reply":{"revision":2,"pairs":[{"key":"a","value":"1","mod":2}],"count":1}}
 "#;
     let report = check(text);
-    assert_eq!(holds(&report, Level::Linearizable), Some(false));
-    assert_eq!(holds(&report, Level::Sequential), Some(false));
-    assert_eq!(holds(&report, Level::MonotonicReads), Some(false));
-    assert_eq!(holds(&report, Level::ReadYourWrites), Some(true));
-    let finding = report.finding(Level::MonotonicReads).unwrap();
+    assert_eq!(holds(&report, Property::Linearizable), Some(false));
+    assert_eq!(holds(&report, Property::Sequential), Some(false));
+    assert_eq!(holds(&report, Property::MonotonicReads), Some(false));
+    assert_eq!(holds(&report, Property::ReadYourWrites), Some(true));
+    let finding = report.finding(Property::MonotonicReads).unwrap();
     let Verdict::Violated(evidence) = &finding.verdict else { panic!("{finding:?}") };
     assert!(evidence.operations.contains(&2) && evidence.operations.contains(&3), "{evidence:?}");
 }
@@ -64,7 +64,8 @@ fn evidence_on_a_key_stays_in_that_key() {
     let history = history(text);
     // The key y needs the search, because the value 2 is written twice, and 100 bytes are too few
     // for that. Its verdict on linearizability is then implied by a violation of a weaker level.
-    let report = ladder::check(&history, &Budget { memory_max: 100, ..Budget::default() });
+    let report =
+        synod_check::check(&history, Wanted::All, &Budget { memory_max: 100, ..Budget::default() });
     let key = &report.keys[0];
     assert!(key.findings[0].algorithm.starts_with("implied by"), "{key:?}");
     for finding in &key.findings {
@@ -92,7 +93,7 @@ fn a_change_without_a_version_explains_a_read() {
             {{:process 0 :type :invoke :f :read :value [nil nil]}}
             {{:process 0 :type :ok :f :read :value {result}}}"
         );
-        holds(&check(&text), Level::Causal)
+        holds(&check(&text), Property::Causal)
     };
     let delete = "{:process 0 :type :invoke :f :delete :value [nil nil]}
         {:process 0 :type :ok :f :delete :value [nil nil]}";
@@ -114,7 +115,7 @@ fn a_compare_and_set_reveals_the_version_of_a_write() {
         }
         text += "{:process 0 :type :invoke :f :cas :value [nil [6 7]]}
             {:process 0 :type :ok :f :cas :value [3 [6 7]]}";
-        holds(&check(&text), Level::Causal)
+        holds(&check(&text), Property::Causal)
     };
     assert_eq!(causal(&[]), Some(false));
     assert_eq!(causal(&[2]), Some(true));
@@ -130,8 +131,8 @@ fn a_torn_read_of_an_unanswered_transaction_is_not_a_pass() {
 {"process":2,"start":6,"end":7,"request":{"range":{"key":"b"}},"reply":{"revision":2,"pairs":[]}}
 "#;
     let report = check(text);
-    assert_eq!(holds(&report, Level::Sequential), Some(false));
-    assert_eq!(holds(&report, Level::Causal), None);
+    assert_eq!(holds(&report, Property::Sequential), Some(false));
+    assert_eq!(holds(&report, Property::Causal), None);
 }
 
 /// A value that nobody wrote violates eventual consistency, also if another was written twice.
@@ -143,9 +144,9 @@ fn repeated_values_do_not_hide_an_invented_one() {
 {"process":0,"f":"read","value":1,"start":4,"end":5}
 {"process":0,"f":"read","value":99,"start":6,"end":7}
 "#;
-    assert_eq!(holds(&check(text), Level::Eventual), Some(false));
+    assert_eq!(holds(&check(text), Property::Eventual), Some(false));
     let stale = text.replace("99", "null");
-    assert_eq!(holds(&check(&stale), Level::Eventual), Some(true));
+    assert_eq!(holds(&check(&stale), Property::Eventual), Some(true));
 }
 
 /// Nil and the initial value are one state, so a transaction that reads both has repeatable reads,
@@ -163,7 +164,7 @@ fn nil_and_the_initial_value_are_a_repeatable_read() {
             {{"process":1,"f":"txn","value":[{reads}],"start":0,"end":9}}"#
         );
         let report = check(&text);
-        for level in [Level::Linearizable, Level::ReadAtomic] {
+        for level in [Property::Linearizable, Property::ReadAtomic] {
             assert_eq!(holds(&report, level), Some(expected), "{reads}");
         }
     }
@@ -177,7 +178,7 @@ fn a_read_without_a_recorded_result_is_not_stale() {
         {:process 0 :type :ok :f :txn :value [[:w :x 1]]}
         {:process 0 :type :invoke :f :txn :value [[:r :x nil]]}
         {:process 0 :type :ok :f :txn}";
-    assert_eq!(holds(&check(text), Level::Linearizable), Some(true));
+    assert_eq!(holds(&check(text), Property::Linearizable), Some(true));
 }
 
 /// A read of a versioned register must return the value that was written at its version.
@@ -189,7 +190,7 @@ fn the_right_version_does_not_excuse_a_wrong_value() {
             {{:process 0 :type :invoke :f :read :value [nil nil]}}
             {{:process 0 :type :ok :f :read :value {result}}}"
         );
-        holds(&check(&text), Level::Causal)
+        holds(&check(&text), Property::Causal)
     };
     assert_eq!(causal("[1 5]"), Some(true));
     assert_eq!(causal("[1 6]"), Some(false));
@@ -204,7 +205,7 @@ fn a_version_is_seen_only_with_its_own_value() {
             {{:process 2 :type :invoke :f :{function} :value [nil {argument}]}}
             {{:process 2 :type :ok :f :{function} :value {result}}}"
         );
-        holds(&check(&text), Level::Causal)
+        holds(&check(&text), Property::Causal)
     };
     assert_eq!(causal("cas", "[5 7]", "[2 [5 7]]"), Some(true));
     assert_eq!(causal("cas", "[6 7]", "[2 [6 7]]"), Some(false));
@@ -232,7 +233,7 @@ fn a_fault_that_caused_a_backjump_is_still_repaired() {
 {"process":14,"f":"txn","value":[["r","k11",9],["r","k10",8],["r","k13",14]],"start":28,"end":29}
 {"process":15,"f":"txn","value":[["r","k12",13]],"start":30,"end":31}
 "#;
-    assert_eq!(holds(&check(text), Level::Serializable), Some(false));
+    assert_eq!(holds(&check(text), Property::Serializable), Some(false));
 }
 
 /// A `result` that no model compares is refused, and an unknown field and a missing one are named.
@@ -251,8 +252,8 @@ fn what_is_not_compared_is_named() {
             r#"{put} {{"process":0,"start":2,"end":3,{list},"reply":{{"revision":2,"count":{count}}}}}"#
         );
         let recording = read(&text).unwrap().remove(0);
-        let report = synod_check::assessment::Assessment::of(&recording, &Budget::default()).report;
-        assert_eq!(holds(&report, Level::Linearizable), Some(is_right));
+        let report = synod_check::check(&recording, Wanted::All, &Budget::default());
+        assert_eq!(holds(&report, Property::Linearizable), Some(is_right));
         let warnings: Vec<&str> =
             report.warnings.iter().map(|warning| &warning.message[..]).collect();
         assert!(warnings[0].contains("shard") && warnings[1].ends_with("pairs"), "{warnings:?}");
@@ -266,7 +267,7 @@ fn nothing_to_compare_is_not_eventual_consistency() {
         let text = format!(
             "P1: w(x,1)[0,1] w(x,2)[2,3] w(x,3){last_write}; P2: r(x,1)[4,5] r(x,3)[10,11]"
         );
-        assert_eq!(holds(&check(&text), Level::Eventual), expected);
+        assert_eq!(holds(&check(&text), Property::Eventual), expected);
     }
 }
 
@@ -274,7 +275,7 @@ fn nothing_to_compare_is_not_eventual_consistency() {
 #[test]
 fn an_explanation_begins_with_the_cycle() {
     let report = check("P1: w(a,1) w(a,2) r(b,1); P2: w(b,1) w(b,2) r(a,1)");
-    let verdict = &report.finding(Level::Sequential).unwrap().verdict;
+    let verdict = &report.finding(Property::Sequential).unwrap().verdict;
     let synod_check::verdict::Verdict::Violated(evidence) = verdict else { panic!("{verdict:?}") };
     let (cycle, reasons) = evidence.cycle_and_reasons();
     assert_eq!(cycle.len(), 4, "{evidence:?}");
@@ -292,7 +293,10 @@ fn the_deadline_stops_the_choice_of_writers() {
     let history = history(text);
     let expired = Budget { deadline: Some(std::time::Duration::ZERO), ..Budget::default() };
     for (budget, expected) in [(Budget::default(), Some(false)), (expired, None)] {
-        let verdict = synod_check::transactions::Judge::new(&history, &budget).level(Level::Causal);
+        let verdict = synod_check::check(&history, Wanted::Only(&[Property::Causal]), &budget)
+            .findings
+            .remove(0)
+            .verdict;
         assert_eq!(verdict.decided(), expected);
     }
 }

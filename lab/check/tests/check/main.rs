@@ -3,20 +3,21 @@
 //!
 //! Each module has one topic, and says what it proves. `common` has the helpers that they share.
 
-mod against_plain_patterns;
 mod cases;
-mod causal_oracles;
 mod common;
 mod definitions;
+mod doubts;
 mod etcd_replies;
 mod histories;
 mod imports;
 mod ladder;
+mod layers;
 mod notations;
 mod oracles;
 mod page;
 mod planted;
 mod readings;
+mod referees;
 mod textbook;
 mod transactions;
 mod watches;

@@ -5,7 +5,7 @@
 //! then read 0 from y.
 
 use proptest::prelude::*;
-use synod_check::formats::{Format, Options, read_all};
+use synod_check::formats::{Format, Options, Reader};
 use synod_check::history::{Call, Clock};
 
 use crate::common::read;
@@ -187,8 +187,8 @@ proptest! {
         let text = format!("P1: {}", parts.concat());
         // `Cases` is the format that includes this notation. Naming it keeps a text from being
         // detected as another format.
-        let options = Options { format: Some(Format::Cases), ..Options::default() };
-        if let Err(error) = read_all(text.as_bytes(), "parts", &options) {
+        let options = Options { format: Some(Format::Textbook), ..Options::default() };
+        if let Err(error) = Reader::new(options.clone()).read_all(text.as_bytes(), "parts") {
             let line = text.lines().nth(error.place.line as usize - 1).expect("the line exists");
             prop_assert!(error.place.column as usize <= line.chars().count() + 1, "{}: {}", text, error);
         }

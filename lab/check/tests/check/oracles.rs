@@ -4,9 +4,8 @@
 use std::path::Path;
 
 use synod_check::budget::Budget;
-use synod_check::formats::{Options, read_all};
+use synod_check::formats::Reader;
 use synod_check::history::History;
-use synod_check::linearizable;
 
 use crate::common::{jepsen, oracles};
 
@@ -14,12 +13,13 @@ fn load(path: &Path) -> Vec<History> {
     let file =
         std::fs::File::open(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    read_all(std::io::BufReader::new(file), &name, &Options::default())
+    Reader::default()
+        .read_all(std::io::BufReader::new(file), &name)
         .unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
 fn is_linearizable(history: &History) -> Option<bool> {
-    linearizable::check(history, &Budget::default()).0.decided()
+    crate::common::linearizability(history, &Budget::default()).verdict.decided()
 }
 
 /// Logs that are linearizable by construction are found to be so, despite their timeouts.

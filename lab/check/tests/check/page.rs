@@ -4,20 +4,19 @@
 //! The page is a template with marks such as `{{script}}`. It has two script elements: the history
 //! as JSON, and the code that draws it.
 
-use std::time::Duration;
-
+use crate::referees::generate::Script;
+use crate::referees::workload::{Plant, Store, Workload};
 use serde_json::Value as Json;
 use synod_check::budget::Budget;
-use synod_check::html::{OPERATIONS_SHOWN_MAX, page, report_of};
-use synod_check::verdict::{Finding, Level};
-use synod_check::workload::{Plant, Store, Workload};
-use synod_check::{generate::Script, history::History, sequential};
+use synod_check::history::History;
+use synod_check::html::{OPERATIONS_SHOWN_MAX, page};
+use synod_check::verdict::Property;
+use synod_check::{Wanted, check};
 
 /// The page for a history, with the verdict on sequential consistency as its only finding.
 fn page_of(history: &History) -> String {
-    let (verdict, algorithm) = sequential::check(history, &Budget::default());
-    let finding = Finding { level: Level::Sequential, verdict, algorithm, elapsed: Duration::ZERO };
-    page(history, &report_of(history, vec![finding]))
+    let budget = Budget::default();
+    page(history, &check(history, Wanted::Only(&[Property::Sequential]), &budget), &budget)
 }
 
 /// The JSON that is embedded in a page.

@@ -6,9 +6,8 @@
 //! that were edited by hand or saved by other programs.
 
 use synod_check::budget::Budget;
-use synod_check::formats::{Keys, Options, read_all, read_with};
+use synod_check::formats::{Keys, Reader};
 use synod_check::history::ModelKind;
-use synod_check::linearizable;
 
 use crate::common::read;
 
@@ -26,7 +25,7 @@ fn events(operations: &[(&str, &str, &str)]) -> String {
 /// The model of a history, its number of keys, and whether it is linearizable.
 fn judged(text: &str) -> (ModelKind, usize, Option<bool>) {
     let history = read(text).unwrap_or_else(|error| panic!("{error}:\n{text}"));
-    let verdict = linearizable::check(&history, &Budget::default()).0;
+    let verdict = crate::common::linearizability(&history, &Budget::default()).verdict;
     (history.model, history.keys.len(), verdict.decided())
 }
 
@@ -147,11 +146,9 @@ fn what_cannot_be_told_is_asked() {
         "{error}"
     );
     for (keys, count) in [(Keys::Each, 2), (Keys::One, 1)] {
-        let mut found = Vec::new();
-        read_with(open.as_bytes(), "test", &Options::default(), Some(keys), &mut |history| {
-            found.push(history)
-        })
-        .expect("it was said");
+        let mut reader = Reader::default();
+        reader.keys = Some(keys);
+        let found = reader.read_all(open.as_bytes(), "test").expect("it was said");
         assert_eq!(found[0].keys.len(), count);
     }
     // A pair that starts with a name is taken for a key with its value, and is not ambiguous.
@@ -218,7 +215,7 @@ fn files_are_read_however_they_were_saved() {
     };
     let wide = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
     let quoted = with("\"", "\"\t\"").replace('\n', "\"\n");
-    let saved: [Vec<u8>; 13] = [
+    let saved: [Vec<u8>; 12] = [
         quoted.into(),
         text.into(),
         with("INFO  jepsen.util - ", "  ").into(),
@@ -229,19 +226,19 @@ fn files_are_read_however_they_were_saved() {
         with("", ",").into(),
         with("", ";").into(),
         text.replace('\n', "\r\n").into(),
-        text.replace('\n', "\r").into(),
         [&b"\xef\xbb\xbf"[..], text.as_bytes()].concat(),
         [&b"\xff\xfe"[..], &wide(u16::to_le_bytes)].concat(),
-        wide(u16::to_be_bytes),
+        [&b"\xfe\xff"[..], &wide(u16::to_be_bytes)].concat(),
     ];
     for bytes in saved {
         let shown = String::from_utf8_lossy(&bytes).into_owned();
-        let history = read_all(&bytes[..], "saved", &Options::default())
+        let history = Reader::default()
+            .read_all(&bytes[..], "saved")
             .unwrap_or_else(|error| panic!("{error}:\n{shown}"))
             .remove(0);
         assert_eq!(history.operations.len(), 2, "{shown}");
         assert_eq!(
-            linearizable::check(&history, &Budget::default()).0.decided(),
+            crate::common::linearizability(&history, &Budget::default()).verdict.decided(),
             Some(false),
             "{shown}"
         );

@@ -6,15 +6,15 @@
 //! `w(x,1)[0,2]`. Without times, linearizability is unknown unless a weaker level is violated.
 
 use synod_check::budget::Budget;
-use synod_check::ladder;
-use synod_check::verdict::Level::{Causal, Eventual, Linearizable, Pram, Sequential};
+use synod_check::verdict::Property::{Causal, Eventual, Linearizable, Pram, Sequential};
+use synod_check::{Wanted, check};
 
 use crate::common::read;
 
 /// A letter for each of linearizable, sequential, causal, PRAM and eventual: `y` if it holds, `n`
 /// if it is violated, and `?` if that is unknown.
 fn verdicts(text: &str) -> String {
-    let report = ladder::check(&read(text).expect(text), &Budget::default());
+    let report = check(&read(text).expect(text), Wanted::All, &Budget::default());
     let letter = |level| report.decided(level).map_or('?', |holds| if holds { 'y' } else { 'n' });
     [Linearizable, Sequential, Causal, Pram, Eventual].map(letter).iter().collect()
 }

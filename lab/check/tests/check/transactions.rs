@@ -6,10 +6,10 @@
 //! key starts as nil. Names such as G2-item are those of Adya, Liskov and O'Neil (2000).
 
 use synod_check::budget::Budget;
+use synod_check::explain::{Anomaly, in_brief as brief, nearest_isolation_violation as next};
 use synod_check::history::History;
-use synod_check::transactions::{Anomaly, brief, next};
-use synod_check::verdict::{Level, Report, Verdict};
-use synod_check::{json, ladder};
+use synod_check::verdict::{Property, Report, Verdict};
+use synod_check::{Wanted, check, json};
 
 use crate::common::history as read;
 
@@ -51,11 +51,11 @@ fn in_turn(transactions: &[&str]) -> History {
 /// `anomaly`, with exactly `shown` transactions, which violate that level by themselves.
 fn assert_anomaly(
     history: &History,
-    strongest: &[Level],
+    strongest: &[Property],
     anomaly: Anomaly,
     shown: usize,
 ) -> Report {
-    let report = ladder::check(history, &Budget::default());
+    let report = check(history, Wanted::All, &Budget::default());
     let summary = brief(history, &report);
     assert_eq!(report.maximal(), strongest, "{summary}");
     let Some(Verdict::Violated(evidence)) = next(&report).map(|finding| &finding.verdict) else {
@@ -69,14 +69,14 @@ fn assert_anomaly(
 
 /// The strongest levels of a history with write skew. Both are listed because neither implies the
 /// other: only causal consistency respects the order within a process.
-const SNAPSHOT: [Level; 2] = [Level::SnapshotIsolation, Level::Causal];
+const SNAPSHOT: [Property; 2] = [Property::SnapshotIsolation, Property::Causal];
 
 /// Write skew breaks serializability but not snapshot isolation, in the sentence and in the JSON.
 #[test]
 fn write_skew_is_snapshot_isolation() {
     let history = together(&["[[:w :x 1] [:r :y nil]]", "[[:w :y 1] [:r :x nil]]"]);
     let report = assert_anomaly(&history, &SNAPSHOT, Anomaly::WriteSkew, 2);
-    assert_eq!(report.decided(Level::Linearizable), Some(false));
+    assert_eq!(report.decided(Property::Linearizable), Some(false));
     assert_eq!(
         brief(&history, &report),
         "not linearizable; snapshot isolation and causal, not serializable: process 0 read y=nil and wrote x=1, \
@@ -96,17 +96,17 @@ fn write_skew_is_snapshot_isolation() {
 fn a_long_fork_is_causal() {
     let reads = ["[[:r 1 1] [:r 2 nil]]", "[[:r 1 nil] [:r 2 1]]"];
     let history = together(&["[[:w 1 1]]", "[[:w 2 1]]", reads[0], reads[1]]);
-    assert_anomaly(&history, &[Level::Causal], Anomaly::LongFork, 4);
+    assert_anomaly(&history, &[Property::Causal], Anomaly::LongFork, 4);
     let reads = ["[[:r 1 [1]] [:r 2 nil]]", "[[:r 1 nil] [:r 2 [1]]]"];
     let history = together(&["[[:append 1 1]]", "[[:append 2 1]]", reads[0], reads[1]]);
-    assert_anomaly(&history, &[Level::Causal], Anomaly::LongFork, 4);
+    assert_anomaly(&history, &[Property::Causal], Anomaly::LongFork, 4);
 }
 
 /// Two updates of the same version leave only causal consistency.
 #[test]
 fn a_lost_update_is_causal() {
     let history = together(&["[[:r :x nil] [:w :x 1]]", "[[:r :x nil] [:w :x 2]]", "[[:w :z 1]]"]);
-    assert_anomaly(&history, &[Level::Causal], Anomaly::LostUpdate, 2);
+    assert_anomaly(&history, &[Property::Causal], Anomaly::LostUpdate, 2);
     // The same on a list that is not empty at first.
     let history = in_turn(&[
         "[[:append :x 1]]",
@@ -114,25 +114,25 @@ fn a_lost_update_is_causal() {
         "[[:r :x [1]] [:append :x 3]]",
         "[[:r :x [1 2 3]]]",
     ]);
-    assert_anomaly(&history, &[Level::Causal], Anomaly::LostUpdate, 2);
+    assert_anomaly(&history, &[Property::Causal], Anomaly::LostUpdate, 2);
 }
 
 /// A read of one of a transaction's writes without the other leaves only read committed.
 #[test]
 fn half_of_a_transaction_is_a_read_skew() {
     let history = together(&["[[:w :x 1] [:w :y 1]]", "[[:r :x 1] [:r :y nil]]"]);
-    assert_anomaly(&history, &[Level::ReadCommitted], Anomaly::ReadSkew, 2);
+    assert_anomaly(&history, &[Property::ReadCommitted], Anomaly::ReadSkew, 2);
     // A transaction of unknown outcome has committed if any of its writes was read.
     let history =
         together(&["?[[:w :x 1] [:w :y 1]]", "[[:r :x 1] [:r :y nil]]", "[[:r :x 1] [:r :y 1]]"]);
-    assert_anomaly(&history, &[Level::ReadCommitted], Anomaly::ReadSkew, 2);
+    assert_anomaly(&history, &[Property::ReadCommitted], Anomaly::ReadSkew, 2);
 }
 
 /// Two different reads of one key in a transaction leave only read committed.
 #[test]
 fn a_read_that_changes_is_read_committed() {
     let history = together(&["[[:w :x 1]]", "[[:r :x nil] [:r :x 1]]"]);
-    assert_anomaly(&history, &[Level::ReadCommitted], Anomaly::Unrepeatable, 2);
+    assert_anomaly(&history, &[Property::ReadCommitted], Anomaly::Unrepeatable, 2);
 }
 
 /// Histories that even read committed forbids. Each has its concurrent transactions, the anomaly
@@ -180,12 +180,12 @@ fn what_is_late_is_still_in_some_order() {
     for (transactions, strongest, anomaly) in [
         (
             &["[[:append :x 1]]", "[[:append :x 2]]", "[[:r :x [2]]]"][..],
-            Level::Sequential,
+            Property::Sequential,
             Anomaly::StaleRead,
         ),
         (
             &["7: [[:w :x 1] [:r :z nil]]", "7: [[:r :x nil] [:r :z nil]]"],
-            Level::Serializable,
+            Property::Serializable,
             Anomaly::Session,
         ),
     ] {
@@ -202,15 +202,18 @@ fn repeated_values_are_explained_in_every_way() {
         "[[:w :x 1] [:w :y 2]]",
         "[[:r :x 1] [:r :y 2]]",
     ]);
-    assert_eq!(ladder::check(&history, &Budget::default()).strongest(), Some(Level::Linearizable));
+    assert_eq!(
+        check(&history, Wanted::All, &Budget::default()).strongest(),
+        Some(Property::Linearizable)
+    );
     let history = in_turn(&[
         "[[:w :x 1] [:w :y 1]]",
         "[[:w :x 2] [:w :y 2]]",
         "[[:w :x 1] [:w :y 3]]",
         "[[:r :x 1] [:r :y 2]]",
     ]);
-    let report = ladder::check(&history, &Budget::default());
-    assert_eq!(report.decided(Level::Serializable), Some(false));
+    let report = check(&history, Wanted::All, &Budget::default());
+    assert_eq!(report.decided(Property::Serializable), Some(false));
 }
 
 /// In Jepsen's bank, transfers move money between accounts, and a read returns all balances. A read
@@ -226,9 +229,9 @@ fn a_bank_whose_total_changes_has_no_snapshots() {
              {{:process 1, :type :ok, :f :transfer, :value {{:from 0, :to 1, :amount 5}}}}\n"
         ))
     };
-    let report = ladder::check(&bank("{0 5, 1 10}"), &Budget::default());
-    assert_eq!(report.decided(Level::SnapshotIsolation), Some(false));
-    assert_eq!(report.decided(Level::ReadCommitted), None);
-    let report = ladder::check(&bank("{0 5, 1 15}"), &Budget::default());
-    assert_eq!(report.strongest(), Some(Level::Linearizable));
+    let report = check(&bank("{0 5, 1 10}"), Wanted::All, &Budget::default());
+    assert_eq!(report.decided(Property::SnapshotIsolation), Some(false));
+    assert_eq!(report.decided(Property::ReadCommitted), None);
+    let report = check(&bank("{0 5, 1 15}"), Wanted::All, &Budget::default());
+    assert_eq!(report.strongest(), Some(Property::Linearizable));
 }

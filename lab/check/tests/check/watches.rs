@@ -4,16 +4,24 @@
 //! The guarantees have short names, such as "ordered"; each test shows what its guarantee forbids.
 
 use synod_check::budget::Budget;
-use synod_check::formats::{Options, read_all};
-use synod_check::watch::{GUARANTEES, check};
+use synod_check::formats::Reader;
+use synod_check::verdict::{Finding, Property};
+use synod_check::{Wanted, check};
 
 use crate::common::history;
 
+fn findings(text: &str) -> Vec<Finding> {
+    check(&history(text), Wanted::Only(&Property::WATCHES), &Budget::default()).watch
+}
+
 /// The names of the guarantees that a history violates.
 fn broken(text: &str) -> Vec<&'static str> {
-    let findings = check(&history(text));
+    let findings = findings(text);
     let violated = findings.iter().filter(|finding| finding.verdict.decided() == Some(false));
-    violated.map(|finding| finding.guarantee).collect()
+    let name = |property: Property| {
+        if property == Property::LeaseTiming { "lease-timing" } else { property.name() }
+    };
+    violated.map(|finding| name(finding.property)).collect()
 }
 
 /// Three puts and a deletion, whose replies give their revisions. A new store is at revision 1, so
@@ -70,7 +78,7 @@ fn a_faithful_stream_breaks_nothing() {
         + &stream(r#","revision":2"#, &each)
         + &stream("", &[all_events(), vec!["progress 5".into()]]);
     assert_eq!(broken(&text), Vec::<&str>::new());
-    assert_eq!(check(&history(&text)).len(), GUARANTEES.len());
+    assert_eq!(findings(&text).len(), 9);
 }
 
 /// One revision in two responses breaks "atomic".
@@ -219,7 +227,8 @@ fn events_identify_expired_leases() {
     let events = (2..=20).map(|id| delete(&format!("k{id}"), 20 + id, "")).collect();
     text += &stream(r#","revision":22"#, &[events]);
     let budget = Budget { steps_max: 10_000, ..Budget::default() };
-    let (verdict, algorithm) = synod_check::linearizable::check(&history(&text), &budget);
+    let Finding { verdict, algorithm, .. } =
+        crate::common::linearizability(&history(&text), &budget);
     assert_eq!(verdict.decided(), Some(true), "{algorithm}: {verdict:?}");
 }
 
@@ -299,7 +308,7 @@ fn misspelt_fields_of_watches_and_leases_are_refused() {
         (event(r#","previous":{"vaule":"1"}"#), "value"),
     ] {
         let text = format!("{OPERATIONS}{line}");
-        let error = read_all(text.as_bytes(), "test", &Options::default()).expect_err(&line);
+        let error = Reader::default().read_all(text.as_bytes(), "test").expect_err(&line);
         assert!(error.expected.contains(&format!("may mean \"{meant}\"")), "{error}");
     }
     let unrelated = event(r#","node":"n1","version":1"#);

@@ -11,7 +11,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::json;
 use synod_chart::{Axis, Chart, Color, page, progress};
-use synod_check::formats;
+use synod_check::formats::Reader;
 use synod_sim::swarm::Detection;
 use synod_store_sim::protocols::RAFT;
 
@@ -312,7 +312,8 @@ fn takeovers(lived: &[LongRunResult]) -> Table {
 fn recorded(options: &Options, path: &Path) -> anyhow::Result<Sheet> {
     let name = path.display().to_string();
     let file = File::open(path).map_err(|error| anyhow::anyhow!("--history {name}: {error}"))?;
-    let histories = formats::read_all(BufReader::new(file), &name, &formats::Options::default())
+    let histories = Reader::default()
+        .read_all(BufReader::new(file), &name)
         .map_err(|error| anyhow::anyhow!("--history {name}: {error}"))?;
     let [history] = &histories[..] else {
         anyhow::bail!("--history {name}: expected one run, found {}", histories.len());

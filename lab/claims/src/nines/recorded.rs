@@ -74,7 +74,7 @@ fn seconds(later: i64, earlier: i64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use synod_check::formats::{self, Options};
+    use synod_check::formats::Reader;
 
     /// A second without an answer is an outage, and a request without an answer has failed.
     #[test]
@@ -87,8 +87,7 @@ mod tests {
             );
         }
         text += "{\"process\":2,\"f\":\"write\",\"key\":\"k\",\"value\":7,\"start\":600000000,\"type\":\"info\"}\n";
-        let history =
-            formats::read_all(text.as_bytes(), "run", &Options::default()).unwrap().remove(0);
+        let history = Reader::default().read_all(text.as_bytes(), "run").unwrap().remove(0);
         let account = Account::of(&history, Duration::from_millis(200));
         assert_eq!((account.requests, account.failed, account.outages.len()), (21, 1, 1));
         assert!((account.outages[0].1 - 1.05).abs() < 1e-3, "{account:?}");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde::Serialize;
-use synod_check::verdict::Level;
+use synod_check::verdict::Property;
 use synod_core::{Rng, Time};
 use synod_rig::{Cluster, Program};
 use synod_store_sim::store::Ask;
@@ -18,12 +18,12 @@ use crate::reads::{self, Glance, Staleness};
 
 /// What a level promises, and the next stronger one.
 #[must_use]
-pub fn promised(reading: Reading) -> (Level, Option<Level>) {
+pub fn promised(reading: Reading) -> (Property, Option<Property>) {
     match reading {
-        Reading::Linearizable => (Level::Linearizable, None),
-        Reading::Sequential => (Level::Sequential, Some(Level::Linearizable)),
-        Reading::Causal => (Level::CausalConvergence, Some(Level::Sequential)),
-        Reading::Eventual => (Level::Eventual, Some(Level::Causal)),
+        Reading::Linearizable => (Property::Linearizable, None),
+        Reading::Sequential => (Property::Sequential, Some(Property::Linearizable)),
+        Reading::Causal => (Property::CausalConvergence, Some(Property::Sequential)),
+        Reading::Eventual => (Property::Eventual, Some(Property::Causal)),
     }
 }
 
@@ -159,7 +159,7 @@ pub fn run(program: &Program, reading: Reading, operations: u64, seed: u64) -> R
     let mut holds = decided(own);
     // For the checker, a write that a fault left without an answer may take effect at any later
     // time, so it cannot judge convergence. This run knows that the members have come to rest.
-    if own == Level::Eventual && holds.is_none() {
+    if own == Property::Eventual && holds.is_none() {
         holds = have_converged(&last_reads);
     }
     Ok(Judged {

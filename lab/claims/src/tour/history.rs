@@ -5,9 +5,10 @@ use std::fmt::Write as _;
 
 use anyhow::Result;
 use synod_chart::{Axis, Chart, Color};
+use synod_check::Wanted;
 use synod_check::budget::Budget;
-use synod_check::verdict::{Level, Report};
-use synod_check::{formats, ladder};
+use synod_check::formats::Reader;
+use synod_check::verdict::{Property, Report};
 
 use super::pictures;
 
@@ -42,12 +43,12 @@ pub(super) struct Judged {
 
 impl Judged {
     /// Judges a history, and finds the reads that break the first violated one of `levels`.
-    pub(super) fn new(steps: Vec<Step>, levels: &[Level]) -> Result<Judged> {
+    pub(super) fn new(steps: Vec<Step>, levels: &[Property]) -> Result<Judged> {
         let report = check(&steps)?;
         let offenders = match levels.iter().find(|level| report.decided(**level) == Some(false)) {
             None => Vec::new(),
             // Convergence is about the end only, where the final reads contradict each other.
-            Some(Level::Eventual) => (0..CLIENTS.len())
+            Some(Property::Eventual) => (0..CLIENTS.len())
                 .filter_map(|client| {
                     steps.iter().rposition(|step| step.client == client && !step.is_write)
                 })
@@ -101,7 +102,7 @@ impl Judged {
 
 /// The position of the operation with which the history first breaks a level. The whole history
 /// must break it.
-fn first_offender(steps: &[Step], level: Level) -> Result<usize> {
+fn first_offender(steps: &[Step], level: Property) -> Result<usize> {
     let last = steps.len() - 1;
     for position in 0..last {
         if check(&steps[..=position])?.decided(level) == Some(false) {
@@ -114,8 +115,8 @@ fn first_offender(steps: &[Step], level: Level) -> Result<usize> {
 /// The checker reads the notation that is shown, so `synod check` gives a reader the same verdicts.
 fn check(steps: &[Step]) -> Result<Report> {
     let text = notation(steps, &[], "");
-    let history = formats::read_all(text.as_bytes(), "tour", &Default::default())?.remove(0);
-    Ok(ladder::check(&history, &Budget::default()))
+    let history = Reader::default().read_all(text.as_bytes(), "tour")?.remove(0);
+    Ok(synod_check::check(&history, Wanted::All, &Budget::default()))
 }
 
 fn notation(steps: &[Step], marked: &[usize], remark: &str) -> String {

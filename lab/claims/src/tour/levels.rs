@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use synod_chart::{Color, page};
-use synod_check::verdict::Level;
+use synod_check::verdict::Property;
 use synod_store_sim::protocols::{CAUSAL, RAFT};
 
 use super::answer::{Answer, sketched_findings, yes_or_no};
@@ -25,15 +25,15 @@ pub(super) fn read_after_write(seed: u64) -> Result<[Judged; 2]> {
         scene.write(0, leader, 'x', 1)?;
         scene.world.heal_links();
         scene.read(1, lagging, 'x', level)?;
-        scene.judge(&[Level::Linearizable])
+        scene.judge(&[Property::Linearizable])
     };
     Ok([run(ReadLevel::Linearizable)?, run(ReadLevel::Local)?])
 }
 
 pub(super) fn linearizable(runs: &[Judged; 2]) -> Answer {
     let setups = ["A linearizable read", "An eventual read"];
-    let in_words = |run: &Judged| verdict(run, Level::Linearizable, "linearizable");
-    let is_yes = holds(&runs[0], Level::Linearizable);
+    let in_words = |run: &Judged| verdict(run, Property::Linearizable, "linearizable");
+    let is_yes = holds(&runs[0], Property::Linearizable);
     answer(is_yes, setups, runs, in_words, |_| "misses a finished write")
 }
 
@@ -45,7 +45,7 @@ pub(super) fn read_each_other(seed: u64) -> Result<[Judged; 2]> {
         scene.write(0, first, 'x', 1)?;
         scene.read(0, first, 'y', ReadLevel::Session)?;
         scene.read(1, lagging, 'x', ReadLevel::Session)?;
-        scene.judge(&[Level::Sequential, Level::Linearizable])
+        scene.judge(&[Property::Sequential, Property::Linearizable])
     };
     let mut apart = Scene::new(CAUSAL, seed, &[])?;
     apart.isolate(apart.replicas[2]);
@@ -58,19 +58,22 @@ pub(super) fn sequential(runs: &[Judged; 2]) -> Answer {
         "Causal broadcast, with P2's replica cut off from the start",
     ];
     let in_words = |run: &Judged| {
-        let sequential = verdict(run, Level::Sequential, "sequentially consistent");
-        let is_contrast = holds(run, Level::Sequential) != holds(run, Level::Linearizable);
+        let sequential = verdict(run, Property::Sequential, "sequentially consistent");
+        let is_contrast = holds(run, Property::Sequential) != holds(run, Property::Linearizable);
         let conjunction = if is_contrast { "but" } else { "and" };
-        format!("{sequential}, {conjunction} {}", verdict(run, Level::Linearizable, "linearizable"))
+        format!(
+            "{sequential}, {conjunction} {}",
+            verdict(run, Property::Linearizable, "linearizable")
+        )
     };
     let remark = |run: &Judged| {
-        if holds(run, Level::Sequential) {
+        if holds(run, Property::Sequential) {
             "is stale, but fits one order"
         } else {
             "fits no single order"
         }
     };
-    let is_yes = holds(&runs[0], Level::Sequential) && runs[0].has_offender();
+    let is_yes = holds(&runs[0], Property::Sequential) && runs[0].has_offender();
     answer(is_yes, setups, runs, in_words, remark)
 }
 
@@ -86,15 +89,21 @@ pub(super) fn read_effect_then_cause(seed: u64) -> Result<[Judged; 2]> {
         scene.read(2, second, 'a', level)?;
         scene.world.heal_links();
         scene.read(2, lagging, 'q', level)?;
-        scene.judge(&[Level::Causal])
+        scene.judge(&[Property::Causal])
     };
     Ok([run(ReadLevel::Session)?, run(ReadLevel::Local)?])
 }
 
 pub(super) fn causal(runs: &[Judged; 2]) -> Answer {
     let setups = ["P3 brings its session token", "P3 brings no token"];
-    let in_words = |run: &Judged| verdict(run, Level::Causal, "causally consistent");
-    answer(holds(&runs[0], Level::Causal), setups, runs, in_words, |_| "misses the answer's cause")
+    let in_words = |run: &Judged| verdict(run, Property::Causal, "causally consistent");
+    answer(
+        holds(&runs[0], Property::Causal),
+        setups,
+        runs,
+        in_words,
+        |_| "misses the answer's cause",
+    )
 }
 
 pub(super) fn write_on_both_sides(seed: u64) -> Result<[Judged; 2]> {
@@ -110,16 +119,16 @@ pub(super) fn write_on_both_sides(seed: u64) -> Result<[Judged; 2]> {
         scene.world.run_for(Duration::from_secs(1));
         scene.read(0, first, 'x', ReadLevel::Local)?;
         scene.read(1, apart, 'x', ReadLevel::Local)?;
-        scene.judge(&[Level::Eventual])
+        scene.judge(&[Property::Eventual])
     };
     Ok([run(|scene| scene.world.heal_links())?, run(|_| {})?])
 }
 
 pub(super) fn eventual(runs: &[Judged; 2]) -> Answer {
     let setups = ["A second after the partition has healed", "While the partition lasts"];
-    let in_words = |run: &Judged| verdict(run, Level::Eventual, "converged");
+    let in_words = |run: &Judged| verdict(run, Property::Eventual, "converged");
     answer(
-        holds(&runs[0], Level::Eventual),
+        holds(&runs[0], Property::Eventual),
         setups,
         runs,
         in_words,
@@ -127,12 +136,12 @@ pub(super) fn eventual(runs: &[Judged; 2]) -> Answer {
     )
 }
 
-fn holds(run: &Judged, level: Level) -> bool {
+fn holds(run: &Judged, level: Property) -> bool {
     run.report.decided(level) == Some(true)
 }
 
 /// The checker's verdict on a level, as an adjective.
-fn verdict(run: &Judged, level: Level, adjective: &str) -> String {
+fn verdict(run: &Judged, level: Property, adjective: &str) -> String {
     match run.report.decided(level) {
         Some(true) => adjective.to_owned(),
         Some(false) => format!("not {adjective}"),

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use synod_check::verdict::Level;
+use synod_check::verdict::Property;
 use synod_core::{NodeId, Time};
 use synod_store_sim::store::{Answer, Ask, Ended, Record, Said};
 
@@ -95,7 +95,7 @@ impl Scene {
     }
 
     /// Ends the scene, and judges its history by these levels.
-    pub(super) fn judge(self, levels: &[Level]) -> Result<Judged> {
+    pub(super) fn judge(self, levels: &[Property]) -> Result<Judged> {
         Judged::new(self.steps, levels)
     }
 }

@@ -118,9 +118,13 @@ fn histories() {
 fn the_seeds_of_importers_are_valid() {
     for (target, _) in importers::TARGETS {
         for (path, seed) in seeds(target) {
-            let format = target.strip_prefix("import_").map(|name| name.replace('_', "-"));
+            // A seed with the name of a format is in that format, such as `textbook` among the cases.
+            let by_seed = path.file_name().and_then(|name| name.to_str()?.split('-').next());
+            let by_target = target.strip_prefix("import_").map(|name| name.replace('_', "-"));
             let mut reader = Reader::default();
-            reader.options.format = format.map(|name| Format::by_name(&name).expect("a format"));
+            reader.options.format = by_target.map(|name| {
+                by_seed.and_then(Format::by_name).or(Format::by_name(&name)).expect("a format")
+            });
             let read = reader.read_all(&seed[..], "seed");
             assert!(read.is_ok_and(|histories| !histories.is_empty()), "{}", path.display());
         }

@@ -8,10 +8,10 @@ use std::path::Path;
 
 use anyhow::Result;
 use serde_json::json;
-use synod_check::assessment::Requirement;
+use synod_check::Wanted;
+use synod_check::budget::Budget;
 use synod_check::formats::Reader;
-use synod_check::verdict::{Level, Verdict as Finding};
-use synod_check::watch;
+use synod_check::verdict::{Property, Verdict as Finding};
 
 use super::history::Totals;
 use super::settings::{ClusterTest, Workload};
@@ -30,25 +30,27 @@ pub(super) fn check(
     // learns which timed-out writes took effect. If it ran first, it would blame a wrong event on
     // the operations.
     let mut undecided = None;
-    for finding in watch::check(&recording.history) {
+    let report =
+        synod_check::check(&recording, Wanted::Only(&Property::WATCHES), &Budget::default());
+    for finding in report.watch {
         match finding.verdict {
             Finding::Holds(_) => {}
             Finding::Violated(evidence) => {
-                return Ok(violation(finding.guarantee, &evidence.reason));
+                return Ok(violation(finding.property, &evidence.reason));
             }
-            Finding::Unknown(why) => undecided = Some((finding.guarantee, why.progress)),
+            Finding::Unknown(why) => undecided = Some((finding.property, why.progress)),
         }
     }
-    let mut verdict = judge::judge(&recording, Requirement::Level(Level::Linearizable), directory)?;
+    let mut verdict = judge::judge(&recording, Property::Linearizable, directory)?;
     if let Some((guarantee, why)) = undecided
         && verdict.validity == Validity::Valid
     {
-        let sentence = format!("cannot decide the watch guarantee \"{guarantee}\": {why}");
+        let sentence = format!("cannot decide {}: {why}", guarantee.title());
         return Ok(TrialVerdict::new(Validity::Unknown, sentence));
     }
     if verdict.validity == Validity::Valid {
         // The sentence so far says only that the history is linearizable, so each workload adds
-        // what it has shown. `watch::check` has verified watches and leases. The lock clients check
+        // what it has shown. The checker has verified watches and leases. The lock clients check
         // mutual exclusion themselves, and this function is not called if one found a violation.
         for workload in workloads {
             verdict.sentence += match workload {
@@ -63,17 +65,13 @@ pub(super) fn check(
     Ok(verdict)
 }
 
-/// The verdict on a guarantee that `watch::check` has found violated.
-///
-/// One of those guarantees is about leases, because only the events show when a lease has ended.
-/// Its violation is classed as one of the lease workload, and all others as one of the watches.
-fn violation(guarantee: &str, reason: &str) -> TrialVerdict {
-    if guarantee == "lease-timing" {
-        let sentence = format!("violates lease timing: {reason}");
-        return TrialVerdict::new(Validity::Invalid(Workload::Lease.name()), sentence);
-    }
-    let sentence = format!("violates the watch guarantee \"{guarantee}\": {reason}");
-    TrialVerdict::new(Validity::Invalid(Workload::Watch.name()), sentence)
+/// The verdict on a guarantee that the checker has found violated.
+/// It is classed by its workload.
+fn violation(guarantee: Property, reason: &str) -> TrialVerdict {
+    let workload =
+        if guarantee == Property::LeaseTiming { Workload::Lease } else { Workload::Watch };
+    let sentence = format!("violates {}: {reason}", guarantee.title());
+    TrialVerdict::new(Validity::Invalid(workload.name()), sentence)
 }
 
 /// The figures of the report, each with its lines for the terminal and its value for

@@ -226,12 +226,12 @@ fn node_names(
         return Ok(numbered_names(1, count));
     }
     let file = match &args.nodes_file {
-        Some(file) => std::fs::File::open(file).and_then(super::text_file::read)
+        Some(file) => std::fs::File::open(file)
+            .and_then(super::text_file::read)
             .with_context(|| format!("cannot read {}", file.display()))?,
         None => String::new(),
     };
-    let given =
-        file.lines().chain(args.nodes.iter().map(String::as_str));
+    let given = file.lines().chain(args.nodes.iter().map(String::as_str));
     let mut names: Vec<String> = Vec::new();
     for name in given.map(str::trim).filter(|name| !name.is_empty()) {
         check_node_name(name)?;

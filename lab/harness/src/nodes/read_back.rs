@@ -43,8 +43,9 @@ impl ProgramRun<'_> {
             0 => "still differ from those of another node",
             _ => "still lack acknowledged writes",
         };
-        let sentence =
-            format!("the final reads of {name} {problem}; if it may lag longer, raise --recovery-time");
+        let sentence = format!(
+            "the final reads of {name} {problem}; if it may lag longer, raise --recovery-time"
+        );
         // `read_back` counts the writes that all final reads have. If it is 0, the run has shown no
         // durability, however few writes are late.
         let is_slightly_behind =

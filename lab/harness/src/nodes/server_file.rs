@@ -90,7 +90,8 @@ fn number<'de, D: Deserializer<'de>, T: FromStr>(
     expected: &str,
 ) -> Result<Option<T>, D::Error> {
     let Some(text) = Option::<String>::deserialize(value)? else { return Ok(None) };
-    let refusal = |_| serde::de::Error::custom(format!("the field {key} is {text:?}; give {expected}"));
+    let refusal =
+        |_| serde::de::Error::custom(format!("the field {key} is {text:?}; give {expected}"));
     text.trim().parse().map(Some).map_err(refusal)
 }
 

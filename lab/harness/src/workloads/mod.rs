@@ -34,11 +34,9 @@ use std::fmt;
 use std::path::Path;
 
 use clap::ValueEnum;
-use synod_check::assessment::{Recording, Requirement};
 use synod_check::formats::{Format, Keys, Reader};
-use synod_check::guarantees::Guarantee;
-use synod_check::history::{self, Datum, ModelKind};
-use synod_check::verdict::Level;
+use synod_check::history::{self, Datum, History, ModelKind};
+use synod_check::verdict::Property;
 use synod_core::Rng;
 
 use self::keys::KeyPool;
@@ -294,26 +292,24 @@ impl Options {
         directory: &Path,
         conditions: Conditions,
     ) -> anyhow::Result<TrialVerdict> {
-        let recording = &self.read_history(file)?;
+        let history = &self.read_history(file)?;
         match self.name {
-            Name::Echo => check_echo(recording, directory, conditions),
-            Name::UniqueIds => {
-                judge(recording, Requirement::Guarantee(Guarantee::UniqueIds), directory)
-            }
+            Name::Echo => check_echo(history, directory, conditions),
+            Name::UniqueIds => judge(history, Property::UniqueIds, directory),
             Name::Broadcast | Name::GSet | Name::GCounter | Name::PnCounter => {
-                judge(recording, Requirement::Level(Level::Eventual), directory)
+                judge(history, Property::Eventual, directory)
             }
-            Name::Kafka => check_kafka(recording, directory, conditions),
+            Name::Kafka => check_kafka(history, directory, conditions),
             Name::LinKv | Name::TxnListAppend | Name::TxnRwRegister => {
-                self.check_models(recording, directory)
+                self.check_models(history, directory)
             }
-            Name::Bank => judge(recording, Requirement::Guarantee(Guarantee::Bank), directory),
+            Name::Bank => judge(history, Property::Bank, directory),
         }
     }
 
     /// Reads a history. It tells the checker all that the checker would otherwise guess from the
     /// operations, because a short or faulty run could mislead it.
-    fn read_history(&self, file: &Path) -> anyhow::Result<Recording> {
+    fn read_history(&self, file: &Path) -> anyhow::Result<History> {
         let mut reader = Reader::default();
         reader.options.format = Format::by_name("events");
         // A value such as the `[from, to]` of a cas must not be taken for a key and a value.
@@ -336,64 +332,60 @@ impl Options {
             // The checker guesses an initial value only for registers.
             _ => None,
         };
-        let mut recording = judge::read(&reader, file)?;
+        let mut history = judge::read(&reader, file)?;
         if self.name == Name::Bank {
-            recording.set_total(bank::TOTAL);
+            history.total = Some(bank::TOTAL);
         } else if self.models.iter().any(ConsistencyModel::is_isolation_level) {
             // An isolation level applies only to transactions, and lin-kv has none. This call lets
             // each of its reads and writes count as a transaction of one step. The call has no
             // effect on other workloads. Nor has it any if the history has a compare-and-set, and
             // the verdict on the isolation level may then be unknown.
-            recording.judge_as_transactions();
+            history.judge_as_transactions();
         }
-        Ok(recording)
+        Ok(history)
     }
 
     /// Checks registers or transactions against `--consistency-models`.
-    fn check_models(
-        &self,
-        recording: &Recording,
-        directory: &Path,
-    ) -> anyhow::Result<TrialVerdict> {
-        let linearizable = Requirement::Level(Level::Linearizable);
+    fn check_models(&self, history: &History, directory: &Path) -> anyhow::Result<TrialVerdict> {
+        let linearizable = Property::Linearizable;
         // First check the history without the compare-and-sets that found another value. They
         // change nothing, so a linearizable history stays linearizable without them, and a
         // violation in the rest is a real one. It is also faster to find and easier to explain. If
         // the rest shows no violation, the whole history is checked below.
         if self.is_linearizable_register() {
-            let verdict = judge(&without_failed_comparisons(recording), linearizable, directory)?;
+            let verdict = judge(&without_failed_comparisons(history), linearizable, directory)?;
             if verdict.is_invalid() {
                 return Ok(verdict);
             }
         }
         if self.models.is_empty() {
-            return judge(recording, linearizable, directory);
+            return judge(history, linearizable, directory);
         }
-        models::check_all(&self.models, recording, directory)
+        models::check_all(&self.models, history, directory)
     }
 }
 
 /// A copy of the history without the compare-and-sets that found another value. The checker stores
 /// their reply as the flag `false`.
-fn without_failed_comparisons(recording: &Recording) -> Recording {
+fn without_failed_comparisons(history: &History) -> History {
     let failed_comparison = history::Reply::Flag(false);
-    let mut rest = recording.clone();
-    rest.history.operations.retain(|operation| operation.reply() != Some(&failed_comparison));
+    let mut rest = history.clone();
+    rest.operations.retain(|operation| operation.reply() != Some(&failed_comparison));
     rest
 }
 
 fn check_echo(
-    recording: &Recording,
+    history: &History,
     directory: &Path,
     conditions: Conditions,
 ) -> anyhow::Result<TrialVerdict> {
     if !conditions.nodes_were_stopped {
-        return judge(recording, Requirement::Guarantee(Guarantee::Echo), directory);
+        return judge(history, Property::Echo, directory);
     }
     // The echo guarantee demands a reply to every request, but a stopped node cannot answer. So the
     // history is checked for linearizability instead, which for an echo service means only that
     // each reply that came has the text of its request.
-    let verdict = judge(recording, Requirement::Level(Level::Linearizable), directory)?;
+    let verdict = judge(history, Property::Linearizable, directory)?;
     if verdict.validity == Validity::Valid {
         return Ok(TrialVerdict::new(Validity::Valid, "every reply echoes its request"));
     }
@@ -403,16 +395,16 @@ fn check_echo(
 /// Checks two guarantees: `Kafka`, that polls skip, repeat and reorder no message, and `Delivered`,
 /// that every acknowledged message is polled in the end.
 fn check_kafka(
-    recording: &Recording,
+    history: &History,
     directory: &Path,
     conditions: Conditions,
 ) -> anyhow::Result<TrialVerdict> {
-    let invariants = judge(recording, Requirement::Guarantee(Guarantee::Kafka), directory)?;
+    let invariants = judge(history, Property::Kafka, directory)?;
     // A message that no poll has returned is lost only if the final polls have read everything.
     if invariants.is_invalid() || !conditions.final_reads_are_complete {
         return Ok(invariants);
     }
-    let delivery = judge(recording, Requirement::Guarantee(Guarantee::Delivered), directory)?;
+    let delivery = judge(history, Property::Delivered, directory)?;
     // An unknown delivery means that the polls stopped before some message. The workload reports
     // that itself, with a better reason, so only a violation is taken from here.
     Ok(if delivery.is_invalid() { delivery } else { invariants })

@@ -6,17 +6,16 @@
 //! valid if read atomic holds, invalid if read committed fails, and otherwise unknown. For one of
 //! the checker's own levels the bracket is *exact*: both of its ends are that level.
 //!
-//! The ends are a bracket's fields `stronger` and `weaker`, and hold *requirements*. A requirement
+//! The ends are a bracket's fields `stronger` and `weaker`, and hold *properties*. A property
 //! is a level, or a *guarantee*: a rule with a check of its own, such as that of `kafka`.
 
 use std::fmt;
 use std::path::Path;
 use std::str::FromStr;
 
-use synod_check::assessment::{Recording, Requirement};
 use synod_check::bracket::Bracket;
-use synod_check::guarantees::Guarantee;
-use synod_check::verdict::Level;
+use synod_check::history::History;
+use synod_check::verdict::Property;
 
 use crate::judge::judge;
 use crate::outcome::{TrialVerdict, Validity};
@@ -44,11 +43,8 @@ impl FromStr for ConsistencyModel {
 
 /// `Bracket::by_name` also finds guarantees, which belong to a workload and are no models. Read
 /// uncommitted is the exception: to the checker it is a guarantee, but to users a level.
-fn is_consistency_model(requirement: Requirement) -> bool {
-    matches!(
-        requirement,
-        Requirement::Level(_) | Requirement::Guarantee(Guarantee::ReadUncommitted)
-    )
+fn is_consistency_model(property: Property) -> bool {
+    property.is_level() || property == Property::ReadUncommitted
 }
 
 impl fmt::Display for ConsistencyModel {
@@ -65,29 +61,26 @@ impl ConsistencyModel {
     /// Whether the model demands linearizability, under any of its names. `stronger` does not show
     /// that: it is linearizability even for `strong-read-committed`, which demands much less.
     pub(super) fn is_linearizable(&self) -> bool {
-        self.0.weaker == [Requirement::Level(Level::Linearizable)]
+        self.0.weaker == [Property::Linearizable]
     }
 
     pub(super) fn applies_to_transactions(&self) -> bool {
-        match self.0.stronger {
-            Requirement::Level(level) => Level::TRANSACTIONS.contains(&level),
-            // The only guarantee that the flag accepts is read uncommitted, an isolation level.
-            _ => true,
-        }
+        Property::TRANSACTIONS.contains(&self.0.stronger)
+            || self.0.stronger == Property::ReadUncommitted
     }
 
-    /// The verdict on the history in `recording`. The checker writes its page on a violation into
+    /// The verdict on a history. The checker writes its page on a violation into
     /// `directory`.
-    fn check(&self, recording: &Recording, directory: &Path) -> anyhow::Result<TrialVerdict> {
+    fn check(&self, history: &History, directory: &Path) -> anyhow::Result<TrialVerdict> {
         let bracket = &self.0;
         if bracket.is_exact() {
-            return judge(recording, bracket.stronger, directory);
+            return judge(history, bracket.stronger, directory);
         }
 
         // The model implies the weaker levels, so a violation of one is a violation of the model.
         let mut weaker_sentences = Vec::new();
         for &level in &bracket.weaker {
-            let weaker = judge(recording, level, directory)?;
+            let weaker = judge(history, level, directory)?;
             if weaker.is_invalid() {
                 return Ok(weaker);
             }
@@ -97,13 +90,13 @@ impl ConsistencyModel {
         // Strong session snapshot isolation also has a guarantee that checks this very model. That
         // check may fail to decide, and then the stronger level may still prove the model.
         if let Some(guarantee) = bracket.own_guarantee() {
-            let verdict = judge(recording, Requirement::Guarantee(guarantee), directory)?;
+            let verdict = judge(history, guarantee, directory)?;
             if verdict.validity != Validity::Unknown {
                 return Ok(verdict);
             }
         }
 
-        let stronger = judge(recording, bracket.stronger, directory)?;
+        let stronger = judge(history, bracket.stronger, directory)?;
         if stronger.validity == Validity::Valid {
             let sentence = format!("{}, which implies {self}", stronger.sentence);
             return Ok(TrialVerdict::new(Validity::Valid, sentence));
@@ -121,13 +114,13 @@ impl ConsistencyModel {
 /// model may still be violated. Of several unknown ones any would do, and the last is kept.
 pub(super) fn check_all(
     models: &[ConsistencyModel],
-    recording: &Recording,
+    history: &History,
     directory: &Path,
 ) -> anyhow::Result<TrialVerdict> {
     let mut satisfied = Vec::new();
     let mut unknown = None;
     for model in models {
-        let verdict = model.check(recording, directory)?;
+        let verdict = model.check(history, directory)?;
         match verdict.validity {
             Validity::Invalid(_) => return Ok(verdict),
             Validity::Unknown => unknown = Some(verdict),
@@ -148,11 +141,7 @@ mod tests {
             let model: ConsistencyModel = name.parse().unwrap();
             assert!(model.applies_to_transactions(), "{name}");
             for weaker in model.0.weaker {
-                if let (Requirement::Level(stronger), Requirement::Level(weaker)) =
-                    (model.0.stronger, weaker)
-                {
-                    assert!(stronger == weaker || stronger.implies(weaker), "{name}");
-                }
+                assert!(!weaker.is_level() || model.0.stronger.implies(weaker), "{name}");
             }
         }
         assert!("kafka".parse::<ConsistencyModel>().is_err());

@@ -150,7 +150,8 @@ impl Writes {
                     && !self.reflects(record, read, **value, origin)
             })
         };
-        let missed: Vec<i64> = record.writes.iter().filter(is_missed).map(|(value, _)| *value).collect();
+        let missed: Vec<i64> =
+            record.writes.iter().filter(is_missed).map(|(value, _)| *value).collect();
         let writes = &mut self.keys.entry(key).or_default().writes;
         for value in missed {
             writes.entry(value).or_default().was_missed = true;
@@ -396,6 +397,22 @@ mod tests {
         assert_eq!(audit(Data::Lists, &operations), [1, 1, 2, 1]);
         let nothing_visible = json!([[0, "ok", ["append", 1, 1]], [0, "final", ["r", 1, []]]]);
         assert_eq!(audit(Data::Lists, &nothing_visible), [0, 0, 1, 0]);
+    }
+
+    /// A store whose keys lag one by one has lost nothing, although a later write has survived.
+    #[test]
+    fn stale_final_reads_are_no_loss() {
+        let stale_read = [json!([0, "ok", ["r", 1, []]]), json!([0, "ok", ["r", 1, [1]]])];
+        for (reads, expected) in [(&stale_read[..], [2, 0, 1, 0]), (&[], [2, 1, 0, 0])] {
+            let rest = [
+                json!([0, "ok", ["append", 1, 2]]),
+                json!([0, "ok", ["append", 2, 1]]),
+                json!([0, "final", ["r", 1, [1]]]),
+                json!([0, "final", ["r", 2, [1]]]),
+            ];
+            let operations = [&[json!([0, "ok", ["append", 1, 1]])], reads, &rest].concat();
+            assert_eq!(audit(Data::Lists, &operations.into()), expected);
+        }
     }
 
     /// A register's older value proves a loss only if no order of the writes explains it.

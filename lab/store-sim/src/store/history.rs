@@ -15,7 +15,8 @@ use synod_check::etcd::{
 use synod_check::history::{
     Call, Datum, History, Key, ModelKind, Operation, Outcome, Process, Reply, Value,
 };
-use synod_check::verdict::{Level, Verdict};
+use synod_check::verdict::{Property, Verdict};
+use synod_check::{Wanted, check};
 use synod_core::Time;
 use synod_kv::OpError;
 use synod_sim::family::Consistency;
@@ -28,11 +29,11 @@ use super::{Answer, Ask, Ended, Pair, Record, SCRAP_KEYS, Said};
 
 /// The checker's name for a consistency level.
 #[must_use]
-pub fn level(consistency: Consistency) -> Level {
+pub fn level(consistency: Consistency) -> Property {
     match consistency {
-        Consistency::Linearizable => Level::Linearizable,
-        Consistency::CausalConvergence => Level::CausalConvergence,
-        Consistency::Eventual => Level::Eventual,
+        Consistency::Linearizable => Property::Linearizable,
+        Consistency::CausalConvergence => Property::CausalConvergence,
+        Consistency::Eventual => Property::Eventual,
     }
 }
 
@@ -288,14 +289,8 @@ pub fn judge(
     let steps_max = 3_000_000.max(records.len() as u64 * 20);
     let memory_max = (1 << 30).max(records.len() * 8192);
     let budget = Budget { steps_max, memory_max, ..Budget::default() };
-    let verdict = match consistency {
-        Consistency::Linearizable => synod_check::linearizable::check(&history, &budget).0,
-        Consistency::Eventual => synod_check::eventual::check(&history, &budget).0,
-        Consistency::CausalConvergence => synod_check::causal::check(&history, &budget)
-            .into_iter()
-            .find(|(judged, ..)| *judged == level(consistency))
-            .map_or_else(Verdict::holds, |(_, verdict, _)| verdict),
-    };
+    let wanted = [level(consistency)];
+    let verdict = check(&history, Wanted::Only(&wanted), &budget).findings.remove(0).verdict;
     let judged = match verdict {
         Verdict::Holds(_) => Judged::Holds,
         Verdict::Unknown(_) => Judged::Unknown,
@@ -319,8 +314,8 @@ pub fn judge(
 /// Checks the guarantees of watches, and the timing of leases if the run's clocks allow that.
 fn check_watches_and_leases(history: &History, leases: LeaseTiming) -> Result<Judged, Broken> {
     let mut judged = Judged::Holds;
-    for finding in synod_check::watch::check(history) {
-        let is_timing = finding.guarantee == "lease-timing";
+    for finding in check(history, Wanted::Only(&Property::WATCHES), &Budget::default()).watch {
+        let is_timing = finding.property == Property::LeaseTiming;
         if is_timing && leases == LeaseTiming::NotJudged {
             continue;
         }
@@ -330,7 +325,7 @@ fn check_watches_and_leases(history: &History, leases: LeaseTiming) -> Result<Ju
         if let Verdict::Violated(evidence) = finding.verdict {
             return Err((
                 if is_timing { "lease timing" } else { "watch" },
-                format!("{}: {}", finding.guarantee, evidence.reason),
+                format!("{}: {}", finding.property.name(), evidence.reason),
             ));
         }
     }

@@ -6,8 +6,8 @@
 //! line has the process, the type of the event, the function and the value. The type is `invoke`,
 //! `ok`, `fail`, or `info` for a timeout.
 
-use synod_check::formats::{Options, read_all};
-use synod_check::generate::Random;
+use crate::referees::generate::Random;
+use synod_check::formats::Reader;
 use synod_check::history::History;
 
 /// The number of clients that run at the same time.
@@ -119,7 +119,8 @@ pub(crate) fn public() -> impl Iterator<Item = History> {
 }
 
 fn parse(log: &[u8], name: &str) -> History {
-    read_all(log, name, &Options::default())
+    Reader::default()
+        .read_all(log, name)
         .unwrap_or_else(|error| panic!("{name}: {error}"))
         .remove(0)
 }

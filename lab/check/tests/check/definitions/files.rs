@@ -4,6 +4,7 @@ use serde_json::{Value as Json, json};
 use synod_check::history::ModelKind::{self, *};
 
 use super::generate::{Case, accesses};
+use super::spelling::Spelling;
 use super::store::{Ending, Op, int, list};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -62,8 +63,8 @@ impl Format {
         match (self, op.f) {
             (Format::Lines | Format::Cases, _) => {}
             (Format::Robustness, _) => drop_fields(&mut op.reply),
-            (_, "cas") if op.reply == false && op.is_answered() => op.ending = Ending::Failed,
-            (_, "add" | "remove" | "increment") => op.reply = Json::Null,
+            // A result that equals the argument is an echo.
+            (_, "increment") if op.reply == op.argument => op.reply = Json::Null,
             _ => {}
         }
     }
@@ -73,11 +74,12 @@ pub(super) fn write(case: &Case) -> String {
     let lines =
         |each: &dyn Fn(&Op) -> String| case.ops.iter().map(each).collect::<Vec<_>>().join("\n");
     let sessions = || (0..3).map(|process| case.ops.iter().filter(move |op| op.process == process));
+    let spelling = &Spelling::of(case);
     let number = |key: &Json| i64::from(key == "y");
     match case.format {
-        Format::Lines => lines(&|op| line(case.model, op).to_string()) + &case.watch.as_ref().map(watch).unwrap_or_default(),
-        Format::Cases => json!({"id": 1, "initial_value": null, "ops": Json::from_iter(case.ops.iter().map(|op| line(case.model, op)))}).to_string(),
-        Format::Edn | Format::Events | Format::Log => events(case),
+        Format::Lines => lines(&|op| notes(spelling, case.format) + &line(case.model, op, spelling).to_string()) + &case.watch.as_ref().map(watch).unwrap_or_default(),
+        Format::Cases => json!({"id": 1, "initial_value": null, "ops": Json::from_iter(case.ops.iter().map(|op| line(case.model, op, spelling)))}).to_string(),
+        Format::Edn | Format::Events | Format::Log => events(case, spelling),
         Format::Textbook => lines(&|op| {
             let value = if op.f == "read" { &op.reply } else { &op.argument };
             format!("P{}: {}({},{value})[{},{}]", op.process, op.f, op.key, op.start, op.end)
@@ -119,9 +121,8 @@ fn value(model: ModelKind, op: &Op, is_call: bool) -> Json {
     }
 }
 
-fn line(model: ModelKind, op: &Op) -> Json {
-    let mut line =
-        json!({"process": op.process, "start": op.start, "end": op.end, "type": ending(op)});
+fn line(model: ModelKind, op: &Op, spelling: &Spelling) -> Json {
+    let mut line = json!({"process": spelling.client(op.process), "start": op.start, "end": op.end, "type": ending(op)});
     if model == Etcd {
         line["request"] = op.argument.clone();
         line["reply"] = op.reply.clone();
@@ -130,7 +131,7 @@ fn line(model: ModelKind, op: &Op) -> Json {
     line["f"] = op.f.into();
     line["value"] = value(model, op, false);
     if !matches!(op.f, "txn" | "transfer") {
-        line["key"] = op.key.into();
+        line["key"] = spelling.key(op.key).clone();
     }
     if op.is_answered() && !matches!(op.f, "txn" | "read" | "dequeue" | "acquire") {
         line["result"] = op.reply.clone();
@@ -145,7 +146,9 @@ fn watch([request, events, progress]: &[Json; 3]) -> String {
     format!("\n{}", json!({"watch": request, "responses": responses}))
 }
 
-fn edn(json: &Json) -> String {
+/// `suffix` follows each whole number.
+fn edn(json: &Json, suffix: &str) -> String {
+    let edn = |json| edn(json, suffix);
     match json {
         Json::Null => "nil".into(),
         Json::Array(items) => format!("[{}]", items.iter().map(edn).collect::<Vec<_>>().join(" ")),
@@ -156,21 +159,66 @@ fn edn(json: &Json) -> String {
             )
         ),
         Json::String(text) if ["r", "w", "append"].contains(&&text[..]) => format!(":{text}"),
+        Json::Number(number) if !number.is_f64() => format!("{number}{suffix}"),
         _ => json.to_string(),
     }
 }
 
-fn events(case: &Case) -> String {
+/// A note and an event of the nemesis, if the spelling has those.
+fn notes(spelling: &Spelling, format: Format) -> String {
+    let notes = match format {
+        _ if !spelling.has_notes => "",
+        Format::Log => "INFO  jepsen.core - loading\n:nemesis\t:info\t:add\t#\"\\d\"\n",
+        Format::Edn => {
+            "{:type :info :stage 1}\n{:process :nemesis :type :info :f :add :value ##NaN}\n"
+        }
+        _ => {
+            "{\"stage\":1}\n{\"process\":\"nemesis\",\"type\":\"info\",\"f\":\"kill\",\"value\":NaN}\n"
+        }
+    };
+    notes.into()
+}
+
+/// The `value` of an event. The completion of an update has its result, if there is one.
+fn event_value(case: &Case, op: &Op, is_call: bool, spelling: &Spelling) -> Json {
+    let has_result = matches!(op.f, "add" | "remove" | "increment") && !op.reply.is_null()
+        || op.f == "cas" && op.reply == false;
+    let value = match has_result && !is_call && op.is_answered() {
+        true => op.reply.clone(),
+        false => value(case.model, op, is_call),
+    };
+    match value {
+        _ if !spelling.has_keys_in_values => value,
+        Json::Array(pair) if op.f == "cas" && spelling.has_flat_cas => {
+            json!([spelling.key(op.key), pair[0], pair[1]])
+        }
+        _ => json!([spelling.key(op.key), value]),
+    }
+}
+
+fn events(case: &Case, spelling: &Spelling) -> String {
     let mut events = Vec::new();
     for op in &case.ops {
         for (time, kind) in [(op.start, "invoke"), (op.end, ending(op))] {
-            let value = value(case.model, op, time == op.start);
-            let Op { process, f, key, .. } = op;
-            events.push((time, match case.format {
-                Format::Log => format!("{process}\t:{kind}\t:{f}\t{}\n", edn(&value)),
-                Format::Edn => format!("{{:process {process} :type :{kind} :f :{f} :key {key:?} :value {}}}\n", edn(&value)),
-                _ => format!("{}\n", json!({"process": process, "type": kind, "f": f, "key": key, "value": value})),
-            }));
+            let is_call = time == op.start;
+            let value = event_value(case, op, is_call, spelling);
+            let (process, f) = (spelling.client(op.process), op.f);
+            let key = if spelling.has_keys_in_values { &Json::Null } else { spelling.key(op.key) };
+            let spelt = edn(&value, if is_call { "" } else { spelling.number_suffix });
+            let event = match case.format {
+                Format::Log => {
+                    format!("{}\t:{kind}\t:{f}\t{spelt}", edn(process, "").trim_matches('"'))
+                }
+                Format::Edn => {
+                    let (process, key) = (edn(process, ""), edn(key, ""));
+                    format!(
+                        "{{:process {process} :type :{kind} :f :{f} :key {key} :value {spelt}}}"
+                    )
+                }
+                _ => json!({"process": process, "type": kind, "f": f, "key": key, "value": value})
+                    .to_string(),
+            };
+            events.push((time, format!("{}{event}\n", notes(spelling, case.format))));
         }
     }
     events.sort();

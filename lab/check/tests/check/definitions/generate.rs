@@ -1,8 +1,8 @@
 //! Draws a history that `store` has answered, and then may spoil it. The ranges of times and values
 //! are small, so that operations often overlap, and wrong replies are often plausible.
 
+use crate::referees::generate::Random;
 use serde_json::{Value as Json, json};
-use synod_check::generate::Random;
 use synod_check::history::ModelKind::{self, *};
 
 use super::files::Format;

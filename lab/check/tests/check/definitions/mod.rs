@@ -1,9 +1,9 @@
 //! Every pair of model and level gets the verdict of its definition, on random small histories.
 //!
 //! `generate` lets a store answer some calls, and may spoil a reply. `files` writes the history in
-//! one of the formats, and the checker reads and judges that text. The right verdict comes from the
+//! one of the formats and in a random `spelling`, and the checker reads and judges that text. The right verdict comes from the
 //! generated operations, by a brute force that shares no code with the checker: `store` for the
-//! levels with one order, `synod_check::brute` for the causal levels, and the verifier's
+//! levels with one order, `brute` for the causal levels, and the verifier's
 //! `isolation` for the weaker levels of transactions. Where a level has no definition, the verdict
 //! must be unknown or implied.
 //!
@@ -11,19 +11,19 @@
 
 mod files;
 mod generate;
+mod spelling;
 mod store;
 
+use crate::referees::brute;
 use serde_json::{Value as Json, json};
-use synod_check::assessment::{Assessment, Requirement};
-use synod_check::brute;
+use synod_check::Wanted;
 use synod_check::budget::Budget;
 use synod_check::builder::Builder;
 use synod_check::formats::Reader;
-use synod_check::guarantees::Guarantee;
 use synod_check::history::{
     self, Access, AccessKind, Call, Datum, History, ModelKind, Outcome, Reply,
 };
-use synod_check::verdict::{Level, Verdict};
+use synod_check::verdict::{Property, Report, Verdict};
 
 use self::files::Format;
 use self::generate::{Case, accesses};
@@ -34,7 +34,7 @@ use crate::planted::verifier::isolation;
 const HISTORIES: u64 = if cfg!(debug_assertions) { 400 } else { 4_000 };
 
 /// Whether some order explains the replies of a case, and its watch if `is_watched`.
-fn is_ordered(case: &Case, level: Level, is_watched: bool) -> bool {
+fn is_ordered(case: &Case, level: Property, is_watched: bool) -> bool {
     // A compaction takes effect first, and gets its header afterwards.
     let mut ops = Vec::new();
     for op in &case.ops {
@@ -49,10 +49,10 @@ fn is_ordered(case: &Case, level: Level, is_watched: bool) -> bool {
         }
     }
     let precedes = |one: usize, other: usize| match level {
-        Level::Linearizable => {
+        Property::Linearizable => {
             ops[one].end < ops[other].start || (ops[one].start == ops[other].start && one < other)
         }
-        Level::Sequential => ops[one].process == ops[other].process && one < other,
+        Property::Sequential => ops[one].process == ops[other].process && one < other,
         _ => false,
     };
     let is_slice = |state: &Json| {
@@ -254,29 +254,31 @@ fn converges(case: &Case) -> bool {
 }
 
 /// The verdicts on a level that are not wrong. Unknown never is.
-fn allowed(case: &Case, level: Level, sequential: bool, plain: Option<&History>) -> Vec<bool> {
+fn allowed(case: &Case, level: Property, sequential: bool, plain: Option<&History>) -> Vec<bool> {
     use ModelKind::*;
     let is_numbered = matches!(case.model, Versioned | Etcd);
     let defined = match (level, case.model, plain) {
-        (Level::Sequential, ..) => sequential,
-        (Level::Linearizable | Level::Serializable, ..) => is_ordered(case, level, false),
-        (Level::RepeatableRead, ..) => is_ordered(case, Level::Serializable, false),
+        (Property::Sequential, ..) => sequential,
+        (Property::Linearizable | Property::Serializable, ..) => is_ordered(case, level, false),
+        (Property::RepeatableRead, ..) => is_ordered(case, Property::Serializable, false),
         (_, ListAppend | TxnRegister, Some(history)) => {
             isolation::holds(history, level).expect("it is small")
         }
-        (Level::Eventual, Set | Counter, _) => converges(case),
+        (Property::Eventual, Set | Counter, _) => converges(case),
         // `brute` takes a write of unknown outcome for the source of every read of its value.
-        (Level::Eventual, ..) if is_ordered(case, Level::Linearizable, false) => true,
+        (Property::Eventual, ..) if is_ordered(case, Property::Linearizable, false) => true,
         (_, Register | KeyValue | Versioned | Etcd, Some(history))
-            if level == Level::Eventual || has_unique_sources(history) =>
+            if level == Property::Eventual || has_unique_sources(history) =>
         {
             brute::holds(history, level).expect("it is small")
         }
         // Their writes of unknown outcome and their deletions have no number to go by.
-        _ if is_numbered && (!sequential || level == Level::Eventual) => return vec![false, true],
-        (Level::Eventual, ..) => false,
-        (_, Bank, _) if !sequential && Level::Serializable.implies(level) => {
-            is_ordered(case, Level::Serializable, false)
+        _ if is_numbered && (!sequential || level == Property::Eventual) => {
+            return vec![false, true];
+        }
+        (Property::Eventual, ..) => false,
+        (_, Bank, _) if !sequential && Property::Serializable.implies(level) => {
+            is_ordered(case, Property::Serializable, false)
         }
         _ => sequential,
     };
@@ -301,7 +303,7 @@ fn has_session_snapshots(case: &Case) -> Option<bool> {
         op.reply = [list(&op.reply), vec![read, Json::Null]].concat().into();
     }
     let history = plain_history(&Case { ops, watch: None, ..*case })?;
-    isolation::holds(&history, Level::SnapshotIsolation)
+    isolation::holds(&history, Property::SnapshotIsolation)
 }
 
 /// Checks one case, and returns its verdict on linearizability.
@@ -317,25 +319,27 @@ fn check(case: &Case, seed: u64) -> Option<bool> {
         .read_all(text.as_bytes(), "case")
         .unwrap_or_else(|error| panic!("{error}: {context}"))
         .remove(0);
-    let mut assessment = Assessment::of(&recording, &Budget::default());
-    let found = |assessment: &Assessment<'_>, level| assessment.finding(level)?.verdict.decided();
-    let linearizable = found(&assessment, Level::Linearizable);
+    let wanted = Wanted::AllAnd(Property::StrongSessionSnapshotIsolation);
+    let report = synod_check::check(&recording, wanted, &Budget::default());
+    let found = |report: &Report, level| report.finding(level)?.verdict.decided();
+    let linearizable = found(&report, Property::Linearizable);
     if case.begins_late {
-        assert_ne!(linearizable, Some(false), "{:?}: {context}", assessment.report);
+        assert_ne!(linearizable, Some(false), "{:?}: {context}", report);
         return linearizable;
     }
 
-    let sequential = is_ordered(case, Level::Sequential, false);
+    let sequential = is_ordered(case, Property::Sequential, false);
     let plain = plain_history(case);
     let has_transactions = history::is_transactional(case.model);
-    for &level in if has_transactions { &Level::TRANSACTIONS[..] } else { &Level::ALL } {
-        let finding = assessment.finding(level).expect("every level has a finding");
+    for &level in if has_transactions { &Property::TRANSACTIONS[..] } else { &Property::OPERATIONS }
+    {
+        let finding = report.finding(level).expect("every level has a finding");
         let Some(verdict) = finding.verdict.decided() else { continue };
         let is_right = allowed(case, level, sequential, plain.as_ref()).contains(&verdict);
         // Without times, linearizability is refuted by the order of the sessions, or by final
         // reads that differ: such a run is taken to have ended idle.
         let is_refuted = !sequential || finding.algorithm == "implied by eventual";
-        let is_untimed = level == Level::Linearizable && !case.format.has_times();
+        let is_untimed = level == Property::Linearizable && !case.format.has_times();
         assert!(is_right || (is_untimed && is_refuted && !verdict), "{finding:?}: {context}");
         assert!(!finding.algorithm.contains("not confirmed"), "{finding:?}: {context}");
         if let Verdict::Violated(evidence) = &finding.verdict {
@@ -349,24 +353,23 @@ fn check(case: &Case, seed: u64) -> Option<bool> {
         }
     }
     if matches!(case.model, ModelKind::ListAppend | ModelKind::TxnRegister) {
-        let guarantee = Guarantee::StrongSessionSnapshotIsolation;
-        assessment.include(guarantee, &Budget::default());
-        if let Some(verdict) = assessment.decided(Requirement::Guarantee(guarantee)) {
+        let guarantee = Property::StrongSessionSnapshotIsolation;
+        if let Some(verdict) = report.decided(guarantee) {
             assert_ne!(has_session_snapshots(case), Some(!verdict), "{guarantee:?}: {context}");
         }
     }
     if case.watch.is_some() && linearizable == Some(true) {
         let verdicts: Vec<_> =
-            assessment.report.watch.iter().map(|finding| finding.verdict.decided()).collect();
-        let is_slice = is_ordered(case, Level::Linearizable, true);
+            report.watch.iter().map(|finding| finding.verdict.decided()).collect();
+        let is_slice = is_ordered(case, Property::Linearizable, true);
         let is_right = if is_slice {
             !verdicts.contains(&Some(false))
         } else {
             verdicts.iter().any(|verdict| *verdict != Some(true))
         };
-        assert!(is_right, "{:?}: {context}", assessment.report.watch);
+        assert!(is_right, "{:?}: {context}", report.watch);
     }
-    if case.format.has_times() { linearizable } else { found(&assessment, Level::Sequential) }
+    if case.format.has_times() { linearizable } else { found(&report, Property::Sequential) }
 }
 
 /// Besides being right, the checker must decide nearly all histories, and in both ways.

@@ -1,7 +1,8 @@
 //! Explanations are also true of anomalies that nobody designed: random replies are replaced by
 //! other ones.
 
-use synod_check::generate::{self, Random};
+use crate::referees::generate;
+use crate::referees::generate::Random;
 use synod_check::history::{AccessKind, History, Key, Outcome, Reply};
 
 use super::verifier::{Rejected, UNNAMED, verify};

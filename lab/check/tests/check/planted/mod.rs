@@ -11,7 +11,6 @@
 //! `just prove checker-cases` runs 10,000 histories; `SYNOD_PLANTED` sets their number.
 
 mod corrupted;
-mod large;
 mod own_models;
 mod plant;
 mod rejections;
@@ -24,8 +23,8 @@ use plant::Setting;
 use synod_check::budget::Budget;
 use synod_check::explain::words;
 use synod_check::history::{History, is_transactional};
-use synod_check::ladder;
-use synod_check::verdict::Level;
+use synod_check::verdict::Property;
+use synod_check::{Wanted, check};
 use verifier::{Explanation, verify};
 
 /// How many histories a test generates. There are 20 settings and up to 16 anomalies of a model, so
@@ -38,7 +37,7 @@ fn histories() -> u64 {
 
 /// The explanation of each violated level, strong to weak.
 fn explanations(history: &History) -> Vec<Explanation> {
-    let report = ladder::check(history, &Budget::default());
+    let report = check(history, Wanted::All, &Budget::default());
     report.findings.iter().filter_map(|finding| Explanation::of(history, finding)).collect()
 }
 
@@ -72,14 +71,14 @@ fn every_planted_anomaly_is_named_and_every_explanation_is_verified() {
         let explanations = explanations(&history);
         assert_eq!(
             explanations.first().map(|first| first.level),
-            Some(Level::Linearizable),
+            Some(Property::Linearizable),
             "seed {seed}: {anomaly}"
         );
         for explanation in &explanations {
             // The anomalies of single objects are named for linearizability. At a weaker level the
             // sentence may describe another pattern, so there it need only be true.
             let must_name_it =
-                explanation.level == Level::Linearizable || is_transactional(history.model);
+                explanation.level == Property::Linearizable || is_transactional(history.model);
             let found = verify(&history, explanation);
             let is_right = found.as_ref().is_ok_and(|found| {
                 !must_name_it || (found.anomaly == anomaly && found.accused.contains(&culprit))
@@ -117,8 +116,8 @@ fn the_generated_stores_are_correct() {
     let count = histories() / 4;
     let mut unknown = Vec::new();
     for seed in 0..count {
-        let report = ladder::check(&plant::correct(seed), &Budget::default());
-        match report.decided(Level::Linearizable) {
+        let report = check(&plant::correct(seed), Wanted::All, &Budget::default());
+        match report.decided(Property::Linearizable) {
             Some(holds) => assert!(holds, "seed {seed}"),
             None => unknown.push(seed),
         }

@@ -1,12 +1,13 @@
 //! A model that a user has written gets the features of the built-in ones.
 
+use crate::referees::generate::Random;
+use crate::referees::{brute, generate};
 use serde_json::Value as Json;
 use synod_check::budget::Budget;
 use synod_check::custom::{Checker, NondeterministicModel, Operation, PowerSet, Recorder};
-use synod_check::generate::{self, Random};
-use synod_check::history::{Call, Outcome, Reply};
-use synod_check::model::{Model, Register};
-use synod_check::{brute, verdict::Level};
+use synod_check::history::{Call, Outcome, Reply, Value};
+use synod_check::model::Model;
+use synod_check::verdict::Property;
 
 /// A call on the cell whose number is the first field. Only the reply of `Get` matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -188,12 +189,12 @@ fn verdicts_agree_with_brute_force_and_counter_examples_fail_alone() {
             None => Operation::unanswered(0, one.call.clone(), one.invoked),
         });
         let operations: Vec<Operation<Call, Reply>> = operations.collect();
-        let model = Register { initial: history.initial };
+        let model = Register(history.initial);
         let checker = Checker::new(&model);
         let report = checker.check(&operations, &Budget::default()).expect("valid times");
         assert_eq!(
             report.linearizable(),
-            brute::holds(&history, Level::Linearizable),
+            brute::holds(&history, Property::Linearizable),
             "seed {seed}"
         );
         let Some(example) = report.counter_example() else { continue };
@@ -208,7 +209,7 @@ fn verdicts_agree_with_brute_force_and_counter_examples_fail_alone() {
         kept.sort_unstable();
         let mut alone = history.restricted(&kept);
         alone.initial = example.start.unwrap_or(history.initial);
-        assert_eq!(brute::holds(&alone, Level::Linearizable), Some(false), "seed {seed}");
+        assert_eq!(brute::holds(&alone, Property::Linearizable), Some(false), "seed {seed}");
     }
     assert!(violated > 200, "{violated}");
 }
@@ -294,4 +295,28 @@ fn the_page_has_the_counter_example_the_longest_order_and_its_states() {
         (text("state", 1398), text("state", 1399)),
         (Some(&Json::from("</script>700")), None)
     );
+}
+
+/// A register with this initial value, for the calls of a generated history.
+struct Register(Value);
+
+impl Model for Register {
+    type Call = Call;
+    type Reply = Reply;
+    type State = Value;
+
+    fn initial(&self) -> Value {
+        self.0
+    }
+
+    fn step(&self, state: &Value, call: &Call, reply: Option<&Reply>) -> Option<Value> {
+        let is_refused = reply == Some(&Reply::Flag(false));
+        match *call {
+            Call::Read => reply.is_none_or(|read| *read == Reply::Value(*state)).then_some(*state),
+            Call::Write(value) => Some(value),
+            Call::Cas { expected, new } if expected == *state => (!is_refused).then_some(new),
+            Call::Cas { .. } => (is_refused || reply.is_none()).then_some(*state),
+            _ => None,
+        }
+    }
 }

@@ -8,10 +8,9 @@
 //! reads 8. In `WRITE_SKEW`, process 0 loads p=10 and q=20. Two concurrent transactions then read
 //! both keys; process 1 writes p=11, and process 2 writes q=21.
 
-use synod_check::explain::words;
+use synod_check::explain::{Anomaly, words};
 use synod_check::history::{History, is_transactional};
-use synod_check::transactions::Anomaly;
-use synod_check::verdict::{Edge, Level, Why};
+use synod_check::verdict::{Edge, Property, Why};
 
 use super::sentences::{STALE, WRITE_SKEW, explained, history};
 use super::verifier::{Explanation, Rejected, verify};
@@ -19,7 +18,12 @@ use super::{assert_none, explanations, histories, plant, shown};
 
 /// Takes the true explanation of a level, and replaces its cited operations and its sentence.
 /// Returns why the verifier rejects the result, or `None` if it accepts it.
-fn changed(operations: &[&str], level: Level, cited: &[u32], sentence: &str) -> Option<Rejected> {
+fn changed(
+    operations: &[&str],
+    level: Property,
+    cited: &[u32],
+    sentence: &str,
+) -> Option<Rejected> {
     let history = history(operations);
     let mut explanation = explained(&history, level);
     explanation.evidence.operations = cited.to_vec();
@@ -37,7 +41,7 @@ fn blaming_the_fresh_read_is_rejected() {
         "process 1 read 7, which was never written",
         "something is wrong",
     ] {
-        let rejected = changed(&STALE, Level::Linearizable, &[0, 1, 2, 3], sentence);
+        let rejected = changed(&STALE, Property::Linearizable, &[0, 1, 2, 3], sentence);
         assert_eq!(rejected, Some(Rejected::FalseSentence), "{sentence}");
     }
 }
@@ -46,10 +50,13 @@ fn blaming_the_fresh_read_is_rejected() {
 #[test]
 fn operations_that_fail_only_because_others_were_left_out_are_rejected() {
     let sentence = "process 1 read 7, which no order of the operations allows";
-    assert_eq!(changed(&STALE, Level::Linearizable, &[2], sentence), Some(Rejected::NoViolation));
-    let sentence = explained(&history(&WRITE_SKEW), Level::Serializable).sentence;
     assert_eq!(
-        changed(&WRITE_SKEW, Level::Serializable, &[1, 2], &sentence),
+        changed(&STALE, Property::Linearizable, &[2], sentence),
+        Some(Rejected::NoViolation)
+    );
+    let sentence = explained(&history(&WRITE_SKEW), Property::Serializable).sentence;
+    assert_eq!(
+        changed(&WRITE_SKEW, Property::Serializable, &[1, 2], &sentence),
         Some(Rejected::NoViolation)
     );
 }
@@ -60,7 +67,7 @@ fn a_write_that_is_said_to_precede_the_load_is_rejected() {
     let sentence = "process 0's write of p=10 came before process 1's write of p=11, \
         but process 1's write of p=11 came before process 0's write of p=10: incompatible order";
     assert_eq!(
-        changed(&WRITE_SKEW, Level::Serializable, &[0, 1, 2], sentence),
+        changed(&WRITE_SKEW, Property::Serializable, &[0, 1, 2], sentence),
         Some(Rejected::FalseSentence)
     );
 }
@@ -71,8 +78,8 @@ fn a_write_that_is_said_to_precede_the_load_is_rejected() {
 #[test]
 fn a_level_that_holds_and_a_false_step_are_rejected() {
     let history = history(&WRITE_SKEW);
-    let mut explanation = explained(&history, Level::Serializable);
-    let weaker = Explanation { level: Level::SnapshotIsolation, ..explanation.clone() };
+    let mut explanation = explained(&history, Property::Serializable);
+    let weaker = Explanation { level: Property::SnapshotIsolation, ..explanation.clone() };
     assert_eq!(verify(&history, &weaker), Err(Rejected::NoViolation));
     explanation.evidence.cycle.push(Edge { before: 1, after: 2, why: Why::RealTime });
     assert_eq!(verify(&history, &explanation), Err(Rejected::FalseStep));

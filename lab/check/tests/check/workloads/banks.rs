@@ -8,10 +8,9 @@
 #[path = "../../../examples/teller/mod.rs"]
 mod teller;
 
-use synod_check::assessment::{Assessment, Requirement};
 use synod_check::budget::Budget;
-use synod_check::guarantees::Guarantee;
-use synod_check::verdict::Verdict;
+use synod_check::verdict::{Property, Verdict};
+use synod_check::{Wanted, check};
 
 use super::{events, holds, read, verdict, verdict_on};
 
@@ -71,7 +70,7 @@ fn the_initial_or_declared_total_is_right() {
     assert!(
         verdict_on(&recording, "bank").starts_with("process 5 read balances with a total of 3")
     );
-    recording.set_total(3);
+    recording.total = Some(3);
     for name in ["bank", "serializable"] {
         assert_eq!(
             verdict_on(&recording, name),
@@ -106,15 +105,13 @@ fn timeouts_do_not_excuse_everything() {
             .edn();
     text += &events(&["999 read nil -> {0 400}"]);
     let recording = read(&text);
-    let assessment =
-        Assessment::of(&recording, &Budget { steps_max: 1_000_000, ..Budget::default() });
-    let Verdict::Violated(evidence) = &assessment.report.findings[0].verdict else {
-        panic!("not refuted")
-    };
+    let report =
+        check(&recording, Wanted::All, &Budget { steps_max: 1_000_000, ..Budget::default() });
+    let Verdict::Violated(evidence) = &report.findings[0].verdict else { panic!("not refuted") };
     assert!(
         evidence.reason.starts_with("process 999 read 0 in account 2, and"),
         "{}",
         evidence.reason
     );
-    assert_eq!(assessment.decided(Requirement::Guarantee(Guarantee::Bank)), Some(true));
+    assert_eq!(report.decided(Property::Bank), Some(true));
 }

@@ -4,7 +4,7 @@
 use std::io::Write;
 
 use flate2::{Compression, write::GzEncoder};
-use synod_check::formats::{Options, Reader, read_all};
+use synod_check::formats::Reader;
 use synod_check::history::Datum;
 
 use super::{events, holds, read};
@@ -44,12 +44,7 @@ fn fractional_times_keep_their_order() {
             format!(r#"{{"process":0,"f":"read","start":{},"end":{}}}"#, pair[0], pair[1])
         };
         let recording = read(&times.chunks(2).map(line).collect::<Vec<_>>().join("\n"));
-        recording
-            .history
-            .operations
-            .iter()
-            .flat_map(|one| [one.invoked, one.completed])
-            .collect::<Vec<_>>()
+        recording.operations.iter().flat_map(|one| [one.invoked, one.completed]).collect::<Vec<_>>()
     };
     assert_eq!(times(["0", "1.0", "1.5", "2"]), [0, 1_000_000_000, 1_500_000_000, 2_000_000_000]);
     assert_eq!(
@@ -75,12 +70,12 @@ fn gzip(text: &str) -> Vec<u8> {
 fn gzip_is_read_or_refused() {
     let bytes = [gzip(&events(&["0 write 1"])), gzip(&events(&["1 read nil -> 1"]))].concat();
     assert_eq!(
-        read_all(&bytes[..], "test", &Options::default()).expect("a history")[0].operations.len(),
+        Reader::default().read_all(&bytes[..], "test").expect("a history")[0].operations.len(),
         2
     );
     // Cutting 12 bytes removes the trailer of 8 bytes, and the end of the compressed data.
     let error =
-        read_all(&bytes[..bytes.len() - 12], "test", &Options::default()).expect_err("truncated");
+        Reader::default().read_all(&bytes[..bytes.len() - 12], "test").expect_err("truncated");
     assert!(error.expected.contains("gzip data is truncated or corrupt"), "{error}");
 }
 
@@ -90,7 +85,7 @@ fn gzip_is_read_or_refused() {
 #[test]
 fn polysi_text_is_read() {
     let skew = read("\u{feff}r(4,0,7,1)\r\nr(5,0,8,2)\r\n\r\nw(5, 1, 7, 1)\r\nw(4,1,8,2)\r\n");
-    assert_eq!((skew.history.format, skew.history.operations.len()), ("plume", 2));
+    assert_eq!((skew.format, skew.operations.len()), ("plume", 2));
     assert_eq!(
         (holds(&skew, "snapshot-isolation"), holds(&skew, "serializable")),
         (Some(true), Some(false))
@@ -99,7 +94,8 @@ fn polysi_text_is_read() {
         holds(&read("w(4,1,0,-1)\nr(4,1,1,0)\nr(5,0,1,0)\n"), "read-committed"),
         Some(false)
     );
-    let error = read_all(&b"w(4,1,0,0)\nr(4,1,0)\n"[..], "test", &Options::default())
+    let error = Reader::default()
+        .read_all(&b"w(4,1,0,0)\nr(4,1,0)\n"[..], "test")
         .expect_err("three fields");
     assert!(error.place.line == 2 && error.expected.contains("four integers"), "{error}");
 }
@@ -116,7 +112,7 @@ fn own_names_are_mapped() {
         reader.mapping.insert(name, operation).expect("a known operation");
     }
     let set = reader.read_all(text.as_bytes(), "test").expect("a history").remove(0);
-    assert_eq!((set.read_as(), set.history.operations.len()), ("a set".into(), 2));
+    assert_eq!((set.read_as(), set.operations.len()), ("a set".into(), 2));
     assert!(
         reader.read_all(events(&["0 txn [[:fetch 1 nil] [:w 1 1]]"]).as_bytes(), "test").is_ok()
     );

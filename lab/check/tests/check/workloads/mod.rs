@@ -10,11 +10,12 @@ mod isolation;
 mod logs;
 pub(crate) mod syntaxes;
 
-use synod_check::assessment::{Assessment, Recording, Requirement};
 use synod_check::bracket::Bracket;
 use synod_check::budget::Budget;
 use synod_check::formats::Reader;
-use synod_check::verdict::Verdict;
+use synod_check::history::History;
+use synod_check::verdict::{Property, Verdict};
+use synod_check::{Wanted, check, explain};
 
 /// Consecutive operations as events in EDN, Jepsen's notation. Each operation is
 /// `PROCESS FUNCTION VALUE -> RESULT`. The result is a value, `fail`, or `info` for a timeout;
@@ -36,7 +37,7 @@ fn events(operations: &[&str]) -> String {
     text
 }
 
-fn read(text: &str) -> Recording {
+fn read(text: &str) -> History {
     Reader::default()
         .read_all(text.as_bytes(), "test")
         .unwrap_or_else(|error| panic!("{error}:\n{text}"))
@@ -45,15 +46,10 @@ fn read(text: &str) -> Recording {
 
 /// The verdict on the level or guarantee `name`: "yes", "unknown", or the sentence of the
 /// violation.
-fn verdict_on(recording: &Recording, name: &str) -> String {
-    let assessment = Assessment::of(recording, &Budget::default());
-    let verdict = match Requirement::by_name(name).expect("a level or a guarantee") {
-        Requirement::Level(level) => &assessment.finding(level).expect("it is judged").verdict,
-        Requirement::Guarantee(guarantee) => {
-            &assessment.guarantee(guarantee).expect("it applies").verdict
-        }
-    };
-    match verdict {
+fn verdict_on(recording: &History, name: &str) -> String {
+    let report = check(recording, Wanted::All, &Budget::default());
+    let property = Property::by_name(name).expect("a level or a guarantee");
+    match &report.finding(property).expect("it applies").verdict {
         Verdict::Holds(_) => "yes".into(),
         Verdict::Unknown(_) => "unknown".into(),
         Verdict::Violated(evidence) => evidence.reason.clone(),
@@ -64,9 +60,9 @@ fn verdict(operations: &[&str], name: &str) -> String {
     verdict_on(&read(&events(operations)), name)
 }
 
-fn holds(recording: &Recording, name: &str) -> Option<bool> {
-    Assessment::of(recording, &Budget::default())
-        .decided(Requirement::by_name(name).expect("a known name"))
+fn holds(recording: &History, name: &str) -> Option<bool> {
+    check(recording, Wanted::All, &Budget::default())
+        .decided(Property::by_name(name).expect("a known name"))
 }
 
 /// IDs must differ. A string differs from a number, and a request that timed out has no ID.
@@ -120,7 +116,7 @@ fn nothing_holds_if_nothing_succeeded() {
             (None, None),
             "{operation}"
         );
-        let summary = Assessment::of(&dead, &Budget::default()).summary();
+        let summary = explain::in_brief(&dead, &check(&dead, Wanted::All, &Budget::default()));
         assert!(
             summary.contains("no operation succeeded (1 failed, 1 without an answer)"),
             "{summary}"
@@ -152,9 +148,9 @@ fn too_little_is_not_a_pass() {
 #[test]
 fn elles_levels_are_bracketed() {
     let recording = read(&events(&["0 txn [[:append 7 1]]", "0 txn [[:r 7 nil]] -> [[:r 7 []]]"]));
-    let assessment = Assessment::of(&recording, &Budget::default());
+    let report = check(&recording, Wanted::All, &Budget::default());
     let names = ["strong-snapshot-isolation", ":Cursor_Stability", "strong-read-committed"];
-    let verdicts = names.map(|name| Bracket::by_name(name).unwrap().decided(&assessment).0);
+    let verdicts = names.map(|name| Bracket::by_name(name).unwrap().decided(&report).0);
     assert_eq!(verdicts, [Some(false), Some(true), None]);
 }
 
@@ -176,10 +172,11 @@ fn session_snapshots_are_decided() {
     let model = Bracket::by_name("strong-session-snapshot-isolation").unwrap();
     for (operations, holds) in [(&skew[..], true), (&fork, false)] {
         let recording = read(&events(operations));
-        let mut assessment = Assessment::of(&recording, &Budget::default());
-        assert_eq!(model.decided(&assessment).0, None);
-        assessment.include(model.own_guarantee().unwrap(), &Budget::default());
-        assert_eq!(model.decided(&assessment).0, Some(holds));
+        let report = check(&recording, Wanted::All, &Budget::default());
+        assert_eq!(model.decided(&report).0, None);
+        let report =
+            check(&recording, Wanted::AllAnd(model.own_guarantee().unwrap()), &Budget::default());
+        assert_eq!(model.decided(&report).0, Some(holds));
     }
 }
 
@@ -231,7 +228,7 @@ fn few_successes_are_reported() {
         let mut operations = vec!["0 write 1", "0 read nil -> 1"];
         operations.extend(vec!["1 write 2 -> fail"; failures]);
         let recording = read(&events(&operations));
-        let warnings = Assessment::of(&recording, &Budget::default()).report.warnings;
+        let warnings = check(&recording, Wanted::All, &Budget::default()).warnings;
         assert_eq!(format!("{warnings:?}").contains("nearly all operations failed"), is_reported);
     }
 }

@@ -1,9 +1,9 @@
 //! The syntaxes and workloads that `definitions` does not generate get the same verdicts as EDN.
 
 use serde_json::{Value as Json, json};
-use synod_check::assessment::Assessment;
 use synod_check::budget::Budget;
 use synod_check::formats::Reader;
+use synod_check::{Wanted, check};
 
 use super::events;
 
@@ -11,11 +11,11 @@ use super::events;
 /// the text is refused.
 pub(crate) fn inferred(text: &str) -> Option<(String, Vec<Option<bool>>)> {
     let recording = Reader::default().read_all(text.as_bytes(), "test").ok()?.remove(0);
-    let assessment = Assessment::of(&recording, &Budget::default());
-    let levels = assessment.report.findings.iter().chain(&assessment.isolation);
-    let guarantees = assessment.guarantees.iter().map(|finding| &finding.verdict);
+    let report = check(&recording, Wanted::All, &Budget::default());
+    let levels = report.findings.iter().chain(&report.isolation);
+    let guarantees = report.guarantees.iter().map(|finding| &finding.verdict);
     let all = levels.map(|finding| &finding.verdict).chain(guarantees);
-    let reading = format!("{} from {:?}", assessment.report.model, recording.assumed_initial());
+    let reading = format!("{} from {:?}", report.model, recording.assumed_initial());
     Some((reading, all.map(|verdict| verdict.decided()).collect()))
 }
 

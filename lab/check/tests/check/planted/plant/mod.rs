@@ -15,8 +15,8 @@ mod register;
 mod set;
 mod transactions;
 
+use crate::referees::generate::Random;
 use synod_check::builder::Builder;
-use synod_check::generate::Random;
 use synod_check::history::{
     Call, Datum, History, Key, ModelKind, NEVER, Operation, Outcome, Reply, Value,
 };

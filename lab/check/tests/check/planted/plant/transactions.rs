@@ -5,8 +5,8 @@
 //! that start before any of them commits see the same state, so `ry ux` and `rx uy` make a write
 //! skew.
 
+use synod_check::explain::Anomaly;
 use synod_check::history::{Access, AccessKind, Call, Key, ModelKind, Outcome, Reply, Value};
-use synod_check::transactions::Anomaly;
 
 use super::{End, Plant, Timeline};
 

@@ -11,9 +11,9 @@
 //! if reads, real time or sessions show that. It also counts as older if the cited reads force that
 //! order: some subset of them is consistent, and becomes inconsistent with the reverse order.
 
+use synod_check::explain::Anomaly;
 use synod_check::history::{Access, AccessKind, Call, Datum, History, Key, Outcome, Reply, Value};
-use synod_check::transactions::Anomaly;
-use synod_check::verdict::{Level, Why};
+use synod_check::verdict::{Property, Why};
 
 use super::template::{Term, accesses, holes, prefixes, result, whole};
 use super::{Accepted, Case, Rejected, isolation};
@@ -235,7 +235,7 @@ fn meets_definition(
     case: &Case<'_>,
     cycle: &[Dependency],
     anomaly: Anomaly,
-    implies_level: impl Fn(Level) -> bool,
+    implies_level: impl Fn(Property) -> bool,
 ) -> bool {
     let count = |why: Why| cycle.iter().filter(|step| step.why == why).count();
     // As in the paper, `rw` counts anti-dependencies and `wr` counts read dependencies.
@@ -251,27 +251,29 @@ fn meets_definition(
         });
     // Only these levels demand that the order respects sessions.
     let keeps_sessions =
-        matches!(case.level, Level::Linearizable | Level::Sequential | Level::Causal);
+        matches!(case.level, Property::Linearizable | Property::Sequential | Property::Causal);
     // The isolation anomalies are cycles of data dependencies alone.
-    let violates = |level: Level| time + session == 0 && implies_level(level);
+    let violates = |level: Property| time + session == 0 && implies_level(level);
     match anomaly {
-        Anomaly::DirtyWrite => rw + wr == 0 && violates(Level::ReadCommitted),
-        Anomaly::CircularFlow => rw == 0 && wr > 0 && violates(Level::ReadCommitted),
-        Anomaly::ReadSkew => rw == 1 && violates(Level::SnapshotIsolation),
+        Anomaly::DirtyWrite => rw + wr == 0 && violates(Property::ReadCommitted),
+        Anomaly::CircularFlow => rw == 0 && wr > 0 && violates(Property::ReadCommitted),
+        Anomaly::ReadSkew => rw == 1 && violates(Property::SnapshotIsolation),
         Anomaly::LostUpdate => {
-            (rw, cycle.len()) == (2, 2) && one_key && violates(Level::SnapshotIsolation)
+            (rw, cycle.len()) == (2, 2) && one_key && violates(Property::SnapshotIsolation)
         }
-        Anomaly::LongFork => is_fork && violates(Level::SnapshotIsolation),
+        Anomaly::LongFork => is_fork && violates(Property::SnapshotIsolation),
         Anomaly::WriteSkew => {
-            (rw, cycle.len()) == (2, 2) && !one_key && violates(Level::Serializable)
+            (rw, cycle.len()) == (2, 2) && !one_key && violates(Property::Serializable)
         }
         Anomaly::AntiDependencies => {
-            rw > 1 && cycle.len() > 2 && !is_fork && violates(Level::Serializable)
+            rw > 1 && cycle.len() > 2 && !is_fork && violates(Property::Serializable)
         }
         // Only linearizability demands that the order respects real time.
-        Anomaly::StaleRead => case.level == Level::Linearizable && time > 0 && rw > 0,
-        Anomaly::FutureRead => case.level == Level::Linearizable && time > 0 && rw == 0 && wr > 0,
-        Anomaly::TwoOrders => case.level == Level::Linearizable && time > 0 && rw + wr == 0,
+        Anomaly::StaleRead => case.level == Property::Linearizable && time > 0 && rw > 0,
+        Anomaly::FutureRead => {
+            case.level == Property::Linearizable && time > 0 && rw == 0 && wr > 0
+        }
+        Anomaly::TwoOrders => case.level == Property::Linearizable && time > 0 && rw + wr == 0,
         Anomaly::Session => keeps_sessions && session > 0,
         _ => false,
     }
@@ -396,19 +398,19 @@ impl Case<'_> {
         // each. Linearizability is tried as well, so the order is accepted if either level forces
         // it.
         let level = match self.level {
-            Level::Causal => Level::Sequential,
-            Level::ReadAtomic | Level::ReadCommitted => Level::Serializable,
+            Property::Causal => Property::Sequential,
+            Property::ReadAtomic | Property::ReadCommitted => Property::Serializable,
             level => level,
         };
         self.shown_before(older, newer)
-            || [level, Level::Linearizable]
+            || [level, Property::Linearizable]
                 .iter()
                 .any(|&level| self.reads_force(older, newer, level))
     }
 
     /// Whether some of the cited reads satisfy a level, but not if `newer` commits before `older`
     /// starts.
-    fn reads_force(&self, older: u32, newer: u32, level: Level) -> bool {
+    fn reads_force(&self, older: u32, newer: u32, level: Property) -> bool {
         let mut cited = self.cited_history();
         // A new key that `newer` writes and `older` reads forces the reverse order.
         let key = Key(cited.keys.intern(Datum::text("probe")));

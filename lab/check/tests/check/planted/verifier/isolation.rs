@@ -4,7 +4,7 @@
 //! isolation, if each transaction is split into its snapshot and its commit. `views` has the rest.
 
 use synod_check::history::{Access, AccessKind, Call, History, Key, Operation, Value};
-use synod_check::verdict::Level;
+use synod_check::verdict::Property;
 
 use super::orders::Orders;
 use super::template::{Term, accesses};
@@ -17,7 +17,7 @@ const WITH_VIEWS_MAX: usize = 6;
 const TRANSACTIONS_MAX: usize = 20;
 
 /// Whether a history satisfies a level; `None` if it has too many transactions.
-pub(crate) fn holds(history: &History, level: Level) -> Option<bool> {
+pub(crate) fn holds(history: &History, level: Property) -> Option<bool> {
     let all: Vec<Operation> =
         history.operations.iter().filter(|one| one.is_ok() || one.is_unknown()).cloned().collect();
     if all.len() > TRANSACTIONS_MAX {
@@ -27,15 +27,15 @@ pub(crate) fn holds(history: &History, level: Level) -> Option<bool> {
         Some(Orders { history, operations, must_precede, excuses: &[] }.exist())
     };
     match level {
-        Level::Linearizable => {
+        Property::Linearizable => {
             has_order(&all, &|one, other| all[one].completed < all[other].invoked)
         }
-        Level::Sequential => {
+        Property::Sequential => {
             has_order(&all, &|one, other| one < other && all[one].process == all[other].process)
         }
         // These two differ only in reads by predicate, which the histories do not have.
-        Level::Serializable | Level::RepeatableRead => has_order(&all, &|_, _| false),
-        Level::SnapshotIsolation => {
+        Property::Serializable | Property::RepeatableRead => has_order(&all, &|_, _| false),
+        Property::SnapshotIsolation => {
             // The snapshot of transaction `i` has the position `2 * i`, and its commit the next
             // one. The only constraint is that each snapshot precedes its own commit.
             let halves: Vec<Operation> =
@@ -85,12 +85,12 @@ fn halves(history: &History, number: usize, transaction: &Operation) -> [Operati
 
 impl Case<'_> {
     /// Whether the cited transactions alone violate a level; `None` if that cannot be decided.
-    pub(super) fn violates(&self, level: Level) -> Option<bool> {
+    pub(super) fn violates(&self, level: Property) -> Option<bool> {
         match holds(&self.cited_history(), level) {
             Some(holds) => Some(!holds),
             // There are too many transactions for brute force. But a single read that misses a
             // write in its causal past proves a violation of causal consistency.
-            None if level == Level::Causal && self.misses_a_cause() => Some(true),
+            None if level == Property::Causal && self.misses_a_cause() => Some(true),
             None => None,
         }
     }

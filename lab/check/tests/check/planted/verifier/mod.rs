@@ -32,14 +32,15 @@ mod transactions;
 mod views;
 mod weaker;
 
-use synod_check::explain::{self, piece};
+use synod_check::budget::Budget;
+use synod_check::explain;
 use synod_check::history::{Call, Clock, History, ModelKind, Operation, Outcome};
-use synod_check::verdict::{Evidence, Finding, Level, Verdict, Why};
+use synod_check::verdict::{Evidence, Finding, Property, Verdict, Why};
 
 /// What a user is shown of a violation.
 #[derive(Clone, Debug)]
 pub(crate) struct Explanation {
-    pub(crate) level: Level,
+    pub(crate) level: Property,
     pub(crate) evidence: Evidence,
     pub(crate) sentence: String,
 }
@@ -49,10 +50,10 @@ impl Explanation {
     /// down to a few operations, if it does not show the violation by itself already.
     pub(crate) fn of(history: &History, finding: &Finding) -> Option<Explanation> {
         let Verdict::Violated(evidence) = &finding.verdict else { return None };
-        let evidence =
-            piece::narrowed(history, finding.level, evidence).unwrap_or_else(|| evidence.clone());
-        let sentence = explain::headline(history, finding.level, &evidence);
-        Some(Explanation { level: finding.level, evidence, sentence })
+        let evidence = explain::narrowed(history, finding.property, evidence, &Budget::default())
+            .unwrap_or_else(|| evidence.clone());
+        let sentence = explain::headline(history, finding.property, &evidence);
+        Some(Explanation { level: finding.property, evidence, sentence })
     }
 }
 
@@ -89,7 +90,7 @@ pub(crate) enum Rejected {
 struct Case<'a> {
     history: &'a History,
     cited: &'a [u32],
-    level: Level,
+    level: Property,
 }
 
 impl Case<'_> {
@@ -157,15 +158,17 @@ pub(crate) fn verify(history: &History, explanation: &Explanation) -> Result<Acc
         ModelKind::TxnRegister | ModelKind::ListAppend => transactions::verify(&case, sentence),
         // Without a shared clock, linearizability is refuted only through a weaker level, so its
         // sentence is one of theirs.
-        ModelKind::Register if *level != Level::Linearizable || history.clock != Clock::Shared => {
+        ModelKind::Register
+            if *level != Property::Linearizable || history.clock != Clock::Shared =>
+        {
             weaker::verify(&case, sentence)
         }
         ModelKind::Register | ModelKind::Set | ModelKind::Queue | ModelKind::Stack
-            if *level == Level::Linearizable =>
+            if *level == Property::Linearizable =>
         {
             linearizable::verify(&case, sentence)
         }
-        ModelKind::Set if *level == Level::Eventual => convergence::verify(&case, sentence),
+        ModelKind::Set if *level == Property::Eventual => convergence::verify(&case, sentence),
         _ => Err(Rejected::Unsupported),
     }
 }

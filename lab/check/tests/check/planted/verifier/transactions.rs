@@ -5,8 +5,8 @@
 //! violate the level by brute force (`isolation`). Then the story must be true and fit the name.
 //! The stories that need no cycle of dependencies are verified here, and the others in `cycles`.
 
+use synod_check::explain::Anomaly;
 use synod_check::history::{AccessKind, Call, History, Key, Outcome, Reply, Value};
-use synod_check::transactions::Anomaly;
 
 use super::template::{Rule, Term, accesses, apply, holes, result, unnamed};
 use super::{Accepted, Case, Rejected, cycles};

@@ -12,7 +12,7 @@
 //! All orders and views are tried, in factorial time. Nothing is inferred from the reads.
 
 use synod_check::history::{Access, AccessKind, History, Operation};
-use synod_check::verdict::Level;
+use synod_check::verdict::Property;
 
 use super::orders::{State, apply};
 use super::template::{accesses, result};
@@ -24,7 +24,7 @@ type View = u32;
 /// transactions of `rest`, and any of the others.
 pub(super) fn can_complete<'a>(
     history: &History,
-    level: Level,
+    level: Property,
     order: &[(&'a Operation, View)],
     rest: &[&'a Operation],
 ) -> bool {
@@ -34,7 +34,7 @@ pub(super) fn can_complete<'a>(
     (0..rest.len()).any(|index| {
         let others = [&rest[..index], &rest[index + 1..]].concat();
         let next = rest[index];
-        let must_wait = level == Level::Causal && others.iter().any(|one| in_session(one, next));
+        let must_wait = level == Property::Causal && others.iter().any(|one| in_session(one, next));
         !must_wait
             && views(history, level, order, next).into_iter().any(|view| {
                 can_complete(history, level, &[order, &[(next, view)]].concat(), &others)
@@ -46,7 +46,7 @@ pub(super) fn can_complete<'a>(
 /// so the other levels need at most one.
 fn views(
     history: &History,
-    level: Level,
+    level: Property,
     order: &[(&Operation, View)],
     next: &Operation,
 ) -> Vec<View> {
@@ -68,8 +68,8 @@ fn views(
         })
     };
     match level {
-        Level::Causal => explaining.filter(is_closed).collect(),
-        Level::ReadAtomic => Vec::from_iter(explaining.next()),
+        Property::Causal => explaining.filter(is_closed).collect(),
+        Property::ReadAtomic => Vec::from_iter(explaining.next()),
         _ => Vec::from_iter((0..own.len()).all(fits_a_prefix).then_some(0)),
     }
 }

@@ -1,12 +1,12 @@
 //! Verifies why registers violate a level below linearizability.
 //!
 //! Real time does not count here. "A must come before B" is true if a path of sessions and reads
-//! leads from A to B. The cited operations are judged by `synod_check::brute`, which tries the
+//! leads from A to B. The cited operations are judged by `crate::referees::brute`, which tries the
 //! definition of the level and is not one of the algorithms under test.
 
-use synod_check::brute;
+use crate::referees::brute;
 use synod_check::history::{Clock, Outcome};
-use synod_check::verdict::Level;
+use synod_check::verdict::Property;
 
 use super::registers::{TIMELESS, value_found};
 use super::template::{Rule, Term, apply, holes, unnamed};
@@ -19,7 +19,7 @@ pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Reject
     // `TIMELESS` has the sentences that are shared with linearizability, such as "never written".
     let timeless = || apply(&Case { cited: &named, ..*case }, &TIMELESS, sentence);
     // This level is about the end of the whole history, so the rule itself checks its definition.
-    if case.level == Level::Eventual {
+    if case.level == Property::Eventual {
         return apply(case, [&DIVERGENCE], sentence)
             .or_else(timeless)
             .ok_or(Rejected::FalseSentence);
@@ -32,7 +32,7 @@ pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Reject
     // Linearizability gets here only without a shared clock, where sessions are all that is known.
     // It is then checked as sequential consistency. Levels are ordered from strong to weak, so
     // `max` changes no other level.
-    let level = case.level.max(Level::Sequential);
+    let level = case.level.max(Property::Sequential);
     let holds =
         brute::holds(&case.history.restricted(case.cited), level).ok_or(Rejected::Unsupported)?;
     if holds || !is_complete {

@@ -1,0 +1,6 @@
+//! Tests that call the private algorithms directly, so that no stronger level decides for them.
+
+mod against_plain_patterns;
+mod causal_oracles;
+mod files;
+mod large;
