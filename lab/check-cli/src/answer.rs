@@ -36,9 +36,9 @@ pub struct Answer {
 /// # Errors
 /// If the text is not exactly one history.
 pub fn answer(history: &str, have_converged: bool) -> anyhow::Result<Answer> {
-    let recordings = Reader::default().read_all(history.as_bytes(), "history")?;
-    let [recorded] = &recordings[..] else {
-        bail!("expected one history, but found {}", recordings.len())
+    let histories = Reader::default().read_all(history.as_bytes(), "history")?;
+    let [recorded] = &histories[..] else {
+        bail!("expected one history, but found {}", histories.len())
     };
     let budget = Budget { steps_max: STEPS, ..Budget::default() };
     let mut checked = Checked { history: recorded, report: check(recorded, Wanted::All, &budget) };

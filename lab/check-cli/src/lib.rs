@@ -3,8 +3,8 @@
 //!
 //! Reads histories in any supported format and prints a report, or with `--json` one object per
 //! history. The exit status is for CI: 0 the level of `--require` holds, or else any level; 1 it
-//! does not, or none does; 2 the input is invalid; 3 unknown. The checker itself is a library without clock or
-//! terminal; this crate adds both.
+//! does not, or none does; 2 the input is invalid; 3 unknown. The checker itself is a library
+//! without clock or terminal; this crate adds both.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};

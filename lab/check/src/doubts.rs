@@ -170,8 +170,8 @@ fn none_succeeded(attempts: usize, group: &str) -> Option<String> {
 /// The name under which [`Lacking`] lists the reads that have no result.
 const RESULTS: &str = "results of reads";
 
-/// The reason to doubt a history whose replies lack what a check must compare. A missing revision or
-/// version is no such reason by itself: the checks then try every order that the values allow.
+/// The reason to doubt a history whose replies lack what a check must compare. A missing revision
+/// or version is no such reason by itself: the checks then try every order that the values allow.
 fn uncompared_results(history: &History) -> Option<String> {
     let Lacking(names) = lacking(history);
     if names.contains(&RESULTS) || names.contains(&"pairs") {

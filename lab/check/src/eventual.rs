@@ -42,9 +42,12 @@ const ALGORITHM: &str = "last reads at rest";
 /// Checks convergence, and measures staleness if the history has one clock and determines which
 /// write each read saw. Returns the verdict, the name of the algorithm, and the staleness.
 pub(crate) fn check(history: &History) -> (Verdict, String, Option<Staleness>) {
-    let marked = &history.final_reads;
     if matches!(history.model, ModelKind::Set | ModelKind::Counter) {
-        return (convergence::check(history, marked), convergence::ALGORITHM.to_string(), None);
+        return (
+            convergence::check(history, &history.final_reads),
+            convergence::ALGORITHM.to_string(),
+            None,
+        );
     }
     let (verdict, staleness) = match ReadsFrom::of(history) {
         Ok(reads_from) => {

@@ -40,8 +40,8 @@ pub(crate) fn who(history: &History, position: u32) -> String {
     words::who(history, &history.operations[position as usize])
 }
 
-/// Runs and times the check of a guarantee. If no operation succeeded, the verdict is unknown without
-/// a check, because a store that is down would pass it.
+/// Runs and times the check of a guarantee. If no operation succeeded, the verdict is unknown
+/// without a check, because a store that is down would pass it.
 pub(crate) fn timed_finding(
     property: Property,
     algorithm: &str,

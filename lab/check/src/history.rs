@@ -282,11 +282,13 @@ pub(crate) enum Withholds {
     Passes,
     /// The guarantees of watches and leases are unknown. The other properties are not affected.
     WatchVerdicts,
-    /// The operations may have had another effect than the history says, so a violation may be false.
+    /// The operations may have had another effect than the history says, so a violation may be
+    /// false.
     AllVerdicts,
 }
 
-/// The numbers of an input's entries that were skipped, because they are no operations on the store.
+/// The numbers of an input's entries that were skipped, because they are no operations on the
+/// store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Skipped {
     /// Events of the process `nemesis`, which injects faults.
@@ -403,8 +405,9 @@ impl History {
     /// Describes the objects that the operations were taken to be about: "a set, one for each key".
     /// A report must state that, because another interpretation may have another verdict.
     pub fn read_as(&self) -> String {
-        // In most models, each key is an object of its own. The arms that `return` are the models whose
-        // operations span keys: all keys form one object, so "one for each key" would be wrong.
+        // In most models, each key is an object of its own. The arms that `return` are the models
+        // whose operations span keys: all keys form one object, so "one for each key" would be
+        // wrong.
         let object = match self.model {
             _ if let Workload::UniqueIds = self.workload => {
                 return "a generator of unique IDs".into();

@@ -230,8 +230,8 @@ pub fn line(history: &History, report: &Report) -> String {
     let mut ladder = report_object(history, report);
     let further = report.isolation.iter().chain(&report.guarantees);
     ladder.levels.extend(further.map(|finding| level_object(history, finding)));
-    // The findings on single accesses are in two lists: linearizability is among the levels, and the
-    // isolation levels are in `isolation`. `Report::decided` searches both.
+    // The findings on single accesses are in two lists: linearizability is among the levels, and
+    // the isolation levels are in `isolation`. `Report::decided` searches both.
     let holds = |level| Truth::new(report.decided(level));
     let by_name = |finding: &Finding| (finding.property.name(), Truth::of(&finding.verdict));
     to_line(&LineObject {

@@ -19,8 +19,8 @@
 //!
 //! 1. **Input.** [`formats`] parses the files of Jepsen and other tools that test stores.
 //!    [`builder`] turns their events, or yours, into a [`history`].
-//! 2. **Check.** [`check`](check()) judges the properties that are [`Wanted`], within a [`budget`] of
-//!    steps, memory and time. Elle, Jepsen's checker of transactions, has further levels, which
+//! 2. **Check.** [`check`](check()) judges the properties that are [`Wanted`], within a [`budget`]
+//!    of steps, memory and time. Elle, Jepsen's checker of transactions, has further levels, which
 //!    [`bracket`] derives from those here. [`custom`] judges linearizability against a [`model`]
 //!    that you write.
 //! 3. **Output.** The results are the types of [`verdict`]. [`explain`] puts them into words,

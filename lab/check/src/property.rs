@@ -4,8 +4,8 @@ use crate::history::{ModelKind, is_transactional};
 
 /// A consistency *level*, or a *guarantee* that only some workloads have.
 ///
-/// The levels come first, up to `Eventual`. They are ordered from strong to weak, but not every level
-/// implies all later ones: see [`Property::implies`].
+/// The levels come first, up to `Eventual`. They are ordered from strong to weak, but not every
+/// level implies all later ones: see [`Property::implies`].
 ///
 /// Transactions are judged by [`Property::TRANSACTIONS`]. Three of those are also levels of single
 /// operations: linearizable, sequential and causal. Of the levels of transactions, only these three
@@ -233,8 +233,8 @@ impl Property {
         }
     }
 
-    /// The property with this name, or with a common alias such as "causal" or "strict_serializable".
-    /// Case does not matter, and dashes, spaces and underscores are alike.
+    /// The property with this name, or with a common alias such as "causal" or
+    /// "strict_serializable". Case does not matter, and dashes, spaces and underscores are alike.
     pub fn by_name(name: &str) -> Option<Property> {
         let name = name.to_ascii_lowercase().replace(['-', ' '], "_");
         match name.as_str() {
@@ -295,8 +295,8 @@ impl Property {
         }
     }
 
-    /// Like [`Property::title`], but with the usual names for transactions if the model has them. Only
-    /// the three levels that also apply to single operations have a second name.
+    /// Like [`Property::title`], but with the usual names for transactions if the model has them.
+    /// Only the three levels that also apply to single operations have a second name.
     pub fn title_in(self, model: ModelKind) -> &'static str {
         match self {
             _ if !is_transactional(model) => self.title(),

@@ -323,8 +323,8 @@ impl Report {
         None
     }
 
-    /// The first level in the order of [`Property`] that holds. Another level that it does not imply
-    /// may hold too: see [`Report::maximal`].
+    /// The first level in the order of [`Property`] that holds. Another level that it does not
+    /// imply may hold too: see [`Report::maximal`].
     pub fn strongest(&self) -> Option<Property> {
         strongest(&self.findings)
     }

@@ -106,10 +106,14 @@ pub(crate) fn violates(
     Ok(analysis.find(level, budget)?.is_some())
 }
 
-/// Checks CCv, CM, CC, PRAM and the four session guarantees, in this order. Each verdict comes with
+/// Checks `levels`, which are among [`LEVELS`], in their order. Each verdict comes with
 /// the name of its algorithm. All verdicts are unknown if the history does not show which write
 /// each read saw, or if the vector clocks do not fit into the budget's memory.
-pub(crate) fn check(history: &History, budget: &Budget) -> Vec<(Property, Verdict, String)> {
+pub(crate) fn check(
+    history: &History,
+    levels: &[Property],
+    budget: &Budget,
+) -> Vec<(Property, Verdict, String)> {
     let reads_from = match ReadsFrom::of(history) {
         Ok(reads_from) => reads_from,
         Err(reason) => {
@@ -119,15 +123,15 @@ pub(crate) fn check(history: &History, budget: &Budget) -> Vec<(Property, Verdic
                 // The history is too long, or has operations that are not about registers.
                 _ => Limit::Unsupported,
             };
-            return all_unknown(&Exhausted { limit, progress: reason.words(history) });
+            return all_unknown(levels, &Exhausted { limit, progress: reason.words(history) });
         }
     };
-    let mut verdicts = check_reads_from(history, &reads_from, budget);
+    let mut verdicts = check_reads_from(history, &reads_from, levels, budget);
     if let Some(forked) = timeouts::forked(history, &reads_from) {
         let answered = timeouts::answered(history, &reads_from);
         let [exact, strict] = [&forked.history, &answered].map(|converted| {
             let reads_from = ReadsFrom::of(converted).expect("its reads have the same sources");
-            check_reads_from(converted, &reads_from, budget)
+            check_reads_from(converted, &reads_from, levels, budget)
         });
         for (((level, verdict, _), exact), strict) in verdicts.iter_mut().zip(exact).zip(strict) {
             // A marker makes the write depend on a read, which PRAM and the session guarantees
@@ -147,15 +151,16 @@ pub(crate) fn check(history: &History, budget: &Budget) -> Vec<(Property, Verdic
 fn check_reads_from(
     history: &History,
     reads_from: &ReadsFrom,
+    levels: &[Property],
     budget: &Budget,
 ) -> Vec<(Property, Verdict, String)> {
     let analysis = match Analysis::of(reads_from, budget) {
         Ok(analysis) => analysis,
-        Err(exhausted) => return all_unknown(&exhausted),
+        Err(exhausted) => return all_unknown(levels, &exhausted),
     };
     let mut verdicts = Vec::new();
-    for level in LEVELS {
-        budget.watcher.progress(level.name(), verdicts.len() as u64, LEVELS.len() as u64);
+    for &level in levels {
+        budget.watcher.progress(level.name(), verdicts.len() as u64, levels.len() as u64);
         let verdict = match analysis.find(level, budget) {
             Err(exhausted) => Verdict::Unknown(exhausted),
             Ok(Some(pattern)) => {
@@ -168,9 +173,9 @@ fn check_reads_from(
     verdicts
 }
 
-fn all_unknown(reason: &Exhausted) -> Vec<(Property, Verdict, String)> {
+fn all_unknown(levels: &[Property], reason: &Exhausted) -> Vec<(Property, Verdict, String)> {
     let unknown = |level| (level, Verdict::Unknown(reason.clone()), algorithm(level).to_string());
-    LEVELS.into_iter().map(unknown).collect()
+    levels.iter().copied().map(unknown).collect()
 }
 
 /// The verdict for a level of which no violation was found. A compare-and-set whose comparison

@@ -1,7 +1,8 @@
 //! Judges every property that applies to a history: its levels, and the guarantees of its workload.
 //!
-//! [`ladder`] judges a history by its model. The special cases here come from the workloads that are
-//! only stored as operations of a model (see [`Workload`]), and from the reads that are marked final.
+//! [`ladder`] judges a history by its model. The special cases here come from the workloads that
+//! are only stored as operations of a model (see [`Workload`]), and from the reads that are marked
+//! final.
 
 use super::{ladder, single_access};
 use crate::budget::Budget;
@@ -27,8 +28,8 @@ pub(super) fn check(history: &History, budget: &Budget<'_>) -> Report {
         // uncommitted is an isolation level, so it is listed before the guarantees of a bank.
         guarantees.insert(0, transactions::uncommitted::judge(history, &report, budget));
     } else if history.model == ModelKind::Set && guarantees.is_empty() {
-        // The test of `is_empty` excludes unique IDs, the only set with a guarantee so far. That set
-        // is never read, so it cannot show a lost add.
+        // The test of `is_empty` excludes unique IDs, the only set with a guarantee so far. That
+        // set is never read, so it cannot show a lost add.
         let check = |history: &History| convergence::no_lost_adds(history, &report);
         guarantees.push(timed_finding(Property::NoLostAdds, "last read", history, budget, check));
     }

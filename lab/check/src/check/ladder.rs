@@ -1,9 +1,10 @@
 //! Checks every level of a history, and finds the strongest one that holds, for the whole and key
 //! by key.
 //!
-//! The levels form a *ladder* ([`Property::implies`]): if one holds, so do those below it, and if one
-//! is violated, so are those above it. A verdict that follows in this way needs no check, and is
-//! marked, for example as "implied by sequential". The order of the checks is chosen to save work:
+//! The levels form a *ladder* ([`Property::implies`]): if one holds, so do those below it, and if
+//! one is violated, so are those above it. A verdict that follows in this way needs no check, and
+//! is marked, for example as "implied by sequential". The order of the checks is chosen to save
+//! work:
 //!
 //! 1. Linearizability. It implies every other level, so a correct store needs no further search.
 //! 2. The causal levels and session guarantees. They take polynomial time, and a violation refutes
@@ -11,8 +12,8 @@
 //! 3. Sequential consistency, which may need exponential time.
 //! 4. Eventual consistency, which only linearizability implies.
 //!
-//! These are the levels of single operations, `Property::OPERATIONS`. Transactions have a ladder of their
-//! own, [`Property::TRANSACTIONS`], which is checked from strong to weak.
+//! These are the levels of single operations, `Property::OPERATIONS`. Transactions have a ladder of
+//! their own, [`Property::TRANSACTIONS`], which is checked from strong to weak.
 //!
 //! This module only orders the checks; their algorithms are in the modules that it calls.
 
@@ -293,7 +294,7 @@ impl<'a, 'b> Ladder<'a, 'b> {
         let judged = registers.map_or(history, |registers| &registers.history);
         // One pass judges all these levels, so each verdict that it adds reports the whole time.
         let begin = self.budget.watcher.now();
-        for (level, mut verdict, algorithm) in causal::check(judged, self.budget) {
+        for (level, mut verdict, algorithm) in causal::check(judged, &causal::LEVELS, self.budget) {
             // The level may be implied already, by linearizability or by an earlier verdict of this
             // loop. History it again would give it two findings.
             if self.decided(level).is_some() {

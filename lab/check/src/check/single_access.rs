@@ -79,8 +79,9 @@ fn known_verdict(history: &History, report: &Report) -> Option<(Verdict, &'stati
     Some((unknown, "none"))
 }
 
-/// A finding with this verdict for each level that only transactions have. `Property::OPERATIONS` has the
-/// levels of single operations. Those are left out, because the report on the registers has them.
+/// A finding with this verdict for each level that only transactions have. `Property::OPERATIONS`
+/// has the levels of single operations. Those are left out, because the report on the registers has
+/// them.
 fn same_for_all_levels(verdict: &Verdict, algorithm: &str) -> Vec<Finding> {
     let levels =
         Property::TRANSACTIONS.into_iter().filter(|level| !Property::OPERATIONS.contains(level));

@@ -1,8 +1,8 @@
 //! Judges a few properties, each by the check that decides it.
 //!
-//! [`all`] may search for a long time for levels that nobody asked about, while a test harness needs
-//! one answer. A property falls back on [`all`] if it has no check of its own, or if another level
-//! may decide what its own check left unknown.
+//! [`all`] may search for a long time for levels that nobody asked about, while a test harness
+//! needs one answer. A property falls back on [`all`] if it has no check of its own, or if another
+//! level may decide what its own check left unknown.
 
 use std::cell::OnceCell;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::history::{History, ModelKind, Withholds, is_transactional};
 use crate::transactions::{self, Judge};
 use crate::verdict::{Finding, Property, Report, Verdict};
 use crate::workload::Workload;
-use crate::{causal, convergence, doubts, eventual, guarantees, linearizable, watch};
+use crate::{causal, convergence, doubts, eventual, guarantees, linearizable, sequential, watch};
 
 pub(super) fn check(history: &History, wanted: &[Property], budget: &Budget<'_>) -> Report {
     let checks = Checks {
@@ -22,7 +22,6 @@ pub(super) fn check(history: &History, wanted: &[Property], budget: &Budget<'_>)
         whole: OnceCell::new(),
         watch: OnceCell::new(),
         linearizable: OnceCell::new(),
-        causal: OnceCell::new(),
     };
     let mut report = Report::new(history, Vec::new());
     for &property in wanted {
@@ -44,7 +43,6 @@ struct Checks<'a> {
     whole: OnceCell<Report>,
     watch: OnceCell<Vec<Finding>>,
     linearizable: OnceCell<(Verdict, String)>,
-    causal: OnceCell<Vec<(Property, Verdict, String)>>,
 }
 
 impl Checks<'_> {
@@ -118,11 +116,7 @@ impl Checks<'_> {
             (Property::Linearizable, model) if !is_transactional(model) => {
                 self.linearizable().clone()
             }
-            _ if !is_on_registers
-                || !(level == Property::Eventual || causal::LEVELS.contains(&level)) =>
-            {
-                return None;
-            }
+            _ if !is_on_registers || !Property::OPERATIONS.contains(&level) => return None,
             // A correct store is often linearizable, which is the fastest level to check.
             _ if self.linearizable().0.decided() == Some(true) => {
                 (Verdict::holds(), "implied by linearizable".into())
@@ -132,11 +126,14 @@ impl Checks<'_> {
                 (verdict, algorithm)
             }
             _ => {
-                let levels = self.causal.get_or_init(|| causal::check(history, budget));
-                let (_, verdict, algorithm) =
-                    levels.iter().find(|(judged, ..)| *judged == level)?;
+                let (verdict, algorithm) = if level == Property::Sequential {
+                    sequential::check(history, budget)
+                } else {
+                    let (_, verdict, algorithm) = causal::check(history, &[level], budget).pop()?;
+                    (verdict, algorithm)
+                };
                 verdict.decided()?;
-                (verdict.clone(), algorithm.clone())
+                (verdict, algorithm)
             }
         };
         let elapsed = budget.watcher.now().saturating_sub(begin);

@@ -5,7 +5,7 @@
 //! - [`PowerSet`] turns a [`NondeterministicModel`], whose steps have several outcomes, into a
 //!   model.
 //!
-//! The algorithm is the [`search`] for a linearization. Its cost is exponential in the number of
+//! The algorithm is the search for a linearization. Its cost is exponential in the number of
 //! concurrent operations. So if you can, split a history into *partitions*, one for each object: a
 //! history is linearizable exactly when the operations of each object are (Herlihy and Wing, 1990).
 //!

@@ -6,7 +6,8 @@
 //! The other modules supply the parts:
 //!
 //! - `piece` finds the operations for linearizability, where only a search could decide it.
-//! - `summary` chooses the headline, and `report` the sentence and the violation for a whole report.
+//! - `summary` chooses the headline, and `report` the sentence and the violation for a whole
+//!   report.
 //! - `isolation` names the levels of transactions.
 //! - [`words`] puts operations, keys and values into words.
 

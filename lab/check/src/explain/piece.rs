@@ -1,9 +1,9 @@
 //! Reduces a history to a *piece*: a small part that is not linearizable by itself.
 //!
 //! If a value was written twice, only a search can decide linearizability, and a search reports
-//! only how far it got. [`shrink`](super::shrink) cannot help, because it must know which write
-//! each read saw. So this module removes chunks of operations (`reduce`), and keeps a removal if
-//! the rest still violates. Of a long history, `write 1`, `write 2` and a later `read 1` may
+//! only how far it got. [`shrink`](crate::causal::shrink) cannot help, because it must know which
+//! write each read saw. So this module removes chunks of operations (`reduce`), and keeps a removal
+//! if the rest still violates. Of a long history, `write 1`, `write 2` and a later `read 1` may
 //! remain. That takes some hundred checks of ever shorter histories, so it is done only when a
 //! violation is explained.
 //!
@@ -152,7 +152,8 @@ fn as_of_reply(history: &History, replies: &[u32], count: usize) -> History {
     earlier
 }
 
-/// Does the job of [`smallest`] for the models that have [`Units`], such as queues and sets.
+/// Does the job of [`smallest_of_registers`] for the models that have [`Units`], such as queues and
+/// sets.
 fn smallest_of_units(
     history: &History,
     work: &WorkLimit<'_>,

@@ -6,7 +6,8 @@ use crate::evidence::without_success;
 use crate::history::{History, is_transactional};
 use crate::verdict::{Finding, Property, Report, Verdict};
 
-/// The verdict in one sentence, such as "not linearizable: process 1 read 1 after 2 had replaced it".
+/// The verdict in one sentence, such as "not linearizable: process 1 read 1 after 2 had replaced
+/// it".
 pub fn in_brief(history: &History, report: &Report) -> String {
     // Without a model, linearizability is the only level, so there is no other to mention.
     if !history.has_model()
@@ -58,8 +59,8 @@ fn exception(history: &History, report: &Report) -> String {
 }
 
 /// Explains one violation with its operations; `None` if there is no violation. It prefers
-/// `required`, then the next level above the strongest one that holds, then any guarantee. The search
-/// for a small counter-example stops at the deadline of `budget`.
+/// `required`, then the next level above the strongest one that holds, then any guarantee. The
+/// search for a small counter-example stops at the deadline of `budget`.
 pub fn explanation(
     history: &History,
     report: &Report,
@@ -69,8 +70,8 @@ pub fn explanation(
     let required = required.and_then(|property| report.finding(property));
     let candidates = required.into_iter().chain(next_violation(history, report));
     let finding = candidates.chain(&report.guarantees).find(is_violated)?;
-    // `explain` interprets evidence by the history's model. That is wrong for the isolation levels of
-    // what the history stores as registers.
+    // `explain` interprets evidence by the history's model. That is wrong for the isolation levels
+    // of what the history stores as registers.
     if let Verdict::Violated(evidence) = &finding.verdict
         && report.isolation.iter().any(|other| other.property == finding.property)
     {

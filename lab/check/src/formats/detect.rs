@@ -171,8 +171,8 @@ fn detect_json(content: &[u8]) -> Format {
     if is_invoke || !has("start") { Format::Events } else { Format::Synod }
 }
 
-/// Removes the first lines if each is a whole object that the importers skip: a note, or an event of
-/// the nemesis. Its fields say nothing about the format.
+/// Removes the first lines if each is a whole object that the importers skip: a note, or an event
+/// of the nemesis. Its fields say nothing about the format.
 fn without_leading_notes(json: &str) -> &str {
     const FIELDS_OF_FORMATS: [&str; 10] = [
         "process", "f", "synod", "watch", "ops", "params", "events", "ClientId", "Request", "start",

@@ -157,8 +157,8 @@ impl Interpretation {
 
     /// The key that the value of an event names, if any, and the value without it.
     ///
-    /// A completion need not repeat the key of its invocation. If it is just nil, that is no result:
-    /// a read of nil from the key 7 would be `[7 nil]`.
+    /// A completion need not repeat the key of its invocation. If it is just nil, that is no
+    /// result: a read of nil from the key 7 would be `[7 nil]`.
     pub(super) fn strip_key(
         &mut self,
         builder: &mut Builder,
@@ -312,7 +312,8 @@ impl Interpretation {
     }
 
     /// Whether a completion that repeats the argument of this call is an *echo*, and has no result.
-    /// A read that returns its argument has read it, and a versioned register has a rule of its own.
+    /// A read that returns its argument has read it, and a versioned register has a rule of its
+    /// own.
     pub(super) fn may_echo(&self, function: Function, call: &Call) -> bool {
         !function.is_read()
             && !matches!(call, Call::Txn(_))

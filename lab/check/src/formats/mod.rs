@@ -119,7 +119,8 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// A reader with these options, which infers the meaning of pairs and has no names of the user's.
+    /// A reader with these options, which infers the meaning of pairs and has no names of the
+    /// user's.
     pub fn new(options: Options) -> Reader {
         Reader { options, ..Reader::default() }
     }

@@ -7,8 +7,8 @@
 /// A number with more zeros than this before or after its digits is written with an exponent.
 const ZEROS_MAX: i64 = 40;
 
-/// The usual spelling of a number: without a suffix, a plus sign or needless zeros, and as a decimal
-/// if it has one. `None` if the text is no decimal and no ratio.
+/// The usual spelling of a number: without a suffix, a plus sign or needless zeros, and as a
+/// decimal if it has one. `None` if the text is no decimal and no ratio.
 pub(super) fn canonical(text: &str) -> Option<String> {
     let (sign, unsigned) = match text.strip_prefix('-') {
         Some(rest) => ("-", rest),

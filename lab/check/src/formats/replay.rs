@@ -82,8 +82,8 @@ pub(super) struct Event {
 pub(super) struct Replay {
     builder: Builder,
     interpretation: Interpretation,
-    /// For each process, by its number, the function and the argument of its last call. The argument
-    /// is kept only if the completion may repeat it.
+    /// For each process, by its number, the function and the argument of its last call. The
+    /// argument is kept only if the completion may repeat it.
     calls: Vec<(Function, RawValue)>,
     /// The function and the line of the first completion with a stamped value.
     first_stamp: Option<(Function, u32)>,

@@ -36,8 +36,9 @@ type PlainValues = BTreeMap<(Key, Value), Value>;
 /// The value that an operation has seen in its register, if any.
 type Seen = fn(&Operation) -> Option<Value>;
 
-/// Makes writes and reads agree on their values, if the reads return stamped values. Returns `false`
-/// if the stamps are no values of the register, but results such as the value that a write replaced.
+/// Makes writes and reads agree on their values, if the reads return stamped values. Returns
+/// `false` if the stamps are no values of the register, but results such as the value that a write
+/// replaced.
 pub(super) fn reconcile(builder: &mut Builder, stamps: &Stamps) -> bool {
     let history = builder.history_mut();
     // Orphans are given to the writes in the order of their invocation.

@@ -1,7 +1,7 @@
 //! Explains a read that has a written value, but the wrong revision or version.
 //!
-//! The conversion to plain registers replaces each value by its number. To the checkers, such a read
-//! then looks like a read of a value that nobody wrote, and they say so.
+//! The conversion to plain registers replaces each value by its number. To the checkers, such a
+//! read then looks like a read of a value that nobody wrote, and they say so.
 
 use crate::describe::words;
 use crate::etcd::{self, KeyValue, ReplyBody, Request, TxnOp, TxnReply};

@@ -13,16 +13,19 @@ use crate::reads_from::ReadsFrom;
 use crate::referees::brute;
 use crate::verdict::{Property, Report};
 use crate::{causal, eventual, sequential};
-use serde_json::Value as Json;
+use std::path::Path;
 
-use super::files;
+use serde_json::Value as Json;
 
 fn read(text: &str) -> History {
     Reader::default().read_all(text.as_bytes(), "test").expect(text).remove(0)
 }
 
 fn file(name: &str) -> String {
-    std::fs::read_to_string(files::testdata().join("causal").join(name)).expect(name)
+    std::fs::read_to_string(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/causal").join(name),
+    )
+    .expect(name)
 }
 
 /// Asserts the recorded `verdicts` of one history, and that no two verdicts contradict each other.

@@ -16,7 +16,7 @@ fn violated(history: &History) -> Vec<(Property, Evidence)> {
     let budget = Budget::default();
     let (sequential, _) = sequential::check(history, &budget);
     let mut verdicts = vec![(Property::Sequential, sequential)];
-    for (level, verdict, _) in causal::check(history, &budget) {
+    for (level, verdict, _) in causal::check(history, &causal::LEVELS, &budget) {
         verdicts.push((level, verdict));
     }
     let mut out = Vec::new();

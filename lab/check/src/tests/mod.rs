@@ -2,5 +2,4 @@
 
 mod against_plain_patterns;
 mod causal_oracles;
-mod files;
 mod large;

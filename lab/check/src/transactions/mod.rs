@@ -1,10 +1,10 @@
 //! Isolation levels of transactions over many keys, and the anomalies that violate them.
 //!
-//! The levels are those of [`Property::TRANSACTIONS`], and are defined there. Each requires an order
-//! that explains the reads. The replies force some transactions before others, and the order exists
-//! exactly if those precedences have no cycle (Adya, Liskov and O'Neil 2000). For example, T1 reads
-//! x=nil and writes y, while T2 reads y=nil and writes x. Each missed the other's write, so each
-//! must come first, and the history is not serializable.
+//! The levels are those of [`Property::TRANSACTIONS`], and are defined there. Each requires an
+//! order that explains the reads. The replies force some transactions before others, and the order
+//! exists exactly if those precedences have no cycle (Adya, Liskov and O'Neil 2000). For example,
+//! T1 reads x=nil and writes y, while T2 reads y=nil and writes x. Each missed the other's write,
+//! so each must come first, and the history is not serializable.
 //!
 //! A read of a list shows the order of its appends, so only unread appends have an unknown order.
 //! For registers, the order of writes may need a search. Transactions name the keys that they

@@ -35,8 +35,8 @@ const WORK_MAX: usize = 8_000_000;
 /// Each try gets the budget's steps divided by this. A try that needs more is no shortcut.
 const TRY_BUDGET_DIVISOR: u64 = 16;
 
-/// Strict serializability, which is `Property::Linearizable`, gets the budget's steps divided by this.
-/// If they do not suffice, the caller turns to the general search for a linearization.
+/// Strict serializability, which is `Property::Linearizable`, gets the budget's steps divided by
+/// this. If they do not suffice, the caller turns to the general search for a linearization.
 const STRICT_BUDGET_DIVISOR: u64 = 4;
 
 /// Says whether a small history certainly violates a level. It must not assume real time itself.

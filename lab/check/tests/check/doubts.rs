@@ -28,7 +28,8 @@ fn evidence(text: &str, property: Property) -> Evidence {
     }
 }
 
-/// The events of operations that run one after another, each with its function, argument and result.
+/// The events of operations that run one after another, each with its function, argument and
+/// result.
 fn in_turn(operations: &[(&str, &str, &str)]) -> String {
     let event = |process, kind, f, value| {
         format!("{{:process {process} :type :{kind} :f :{f} :value {value}}}\n")

@@ -118,7 +118,8 @@ fn histories() {
 fn the_seeds_of_importers_are_valid() {
     for (target, _) in importers::TARGETS {
         for (path, seed) in seeds(target) {
-            // A seed with the name of a format is in that format, such as `textbook` among the cases.
+            // A seed with the name of a format is in that format, such as `textbook` among the
+            // cases.
             let by_seed = path.file_name().and_then(|name| name.to_str()?.split('-').next());
             let by_target = target.strip_prefix("import_").map(|name| name.replace('_', "-"));
             let mut reader = Reader::default();

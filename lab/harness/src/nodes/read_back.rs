@@ -10,10 +10,10 @@ use super::run::ProgramRun;
 use crate::outcome::{Figure, TrialVerdict, Validity, counted};
 use crate::workloads::{Audit, Name};
 
-/// Up to this many of the last writes may be late, if all nodes agree; more make the verdict unknown. Some must be
-/// tolerated, because a correct store with stale reads may show a write only after further writes,
-/// and none follow the load. The number is a rule of thumb: a higher one would pass more replicas
-/// that are stuck.
+/// Up to this many of the last writes may be late, if all nodes agree; more make the verdict
+/// unknown. Some must be tolerated, because a correct store with stale reads may show a write only
+/// after further writes, and none follow the load. The number is a rule of thumb: a higher one
+/// would pass more replicas that are stuck.
 const TOLERATED_LATE_WRITES: u64 = 50;
 
 impl ProgramRun<'_> {

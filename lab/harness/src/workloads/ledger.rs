@@ -42,7 +42,8 @@ pub(crate) struct Audit {
     pub(crate) vanished: u64,
     /// Acknowledged writes that some final read lacks, but that may still reach its node.
     pub(crate) late: u64,
-    /// Whether the final reads differ between nodes, or lack a write that is not among the last ones.
+    /// Whether the final reads differ between nodes, or lack a write that is not among the last
+    /// ones.
     pub(crate) is_unsettled: bool,
     /// One of the nodes that lack a late write or differ from another, for the report to name.
     pub(crate) lagging_node: Option<usize>,

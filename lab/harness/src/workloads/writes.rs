@@ -2,8 +2,8 @@
 //! reads lack. The checker cannot always do that, because weak consistency models allow a write
 //! that is never seen. The method is our own.
 //!
-//! Each write of a key has a value of its own, so a final read shows which writes it has. Three rules
-//! avoid false accusations:
+//! Each write of a key has a value of its own, so a final read shows which writes it has. Three
+//! rules avoid false accusations:
 //!
 //! - A register keeps only one value. So its final read lacks a write only if it has no value, or
 //!   a value that was certainly written earlier.
@@ -77,7 +77,8 @@ enum Presence {
     Late {
         node: usize,
     },
-    /// No node has it, although it is not among the last writes. It is lost, or the reads are stale.
+    /// No node has it, although it is not among the last writes. It is lost, or the reads are
+    /// stale.
     Overdue {
         node: usize,
     },

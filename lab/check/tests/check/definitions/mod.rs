@@ -1,11 +1,11 @@
 //! Every pair of model and level gets the verdict of its definition, on random small histories.
 //!
 //! `generate` lets a store answer some calls, and may spoil a reply. `files` writes the history in
-//! one of the formats and in a random `spelling`, and the checker reads and judges that text. The right verdict comes from the
-//! generated operations, by a brute force that shares no code with the checker: `store` for the
-//! levels with one order, `brute` for the causal levels, and the verifier's
-//! `isolation` for the weaker levels of transactions. Where a level has no definition, the verdict
-//! must be unknown or implied.
+//! one of the formats and in a random `spelling`, and the checker reads and judges that text. The
+//! right verdict comes from the generated operations, by a brute force that shares no code with the
+//! checker: `store` for the levels with one order, `brute` for the causal levels, and the
+//! verifier's `isolation` for the weaker levels of transactions. Where a level has no definition,
+//! the verdict must be unknown or implied.
 //!
 //! `SYNOD_HISTORIES` sets the number of histories for each model.
 

@@ -1,12 +1,12 @@
 //! Measures how each checker scales from a thousand operations to a million: a table for the
 //! terminal and a plot for the docs.
 //!
-//! `cargo run --release -p synod-check-cli --example growth -- docs/evidence/checker-growth.svg`
+//! `cargo run --release -p synod-check --example growth -- docs/evidence/checker-growth.svg`
 //! measures each algorithm on histories of the store that just satisfies its level, so that none
 //! stops early at a violation: ten processes, a hundred keys, half of the operations writes. Each
 //! point is CPU time, averaged over as many runs as fill a quarter of a second.
 
-#[path = "../../check/tests/check/referees/mod.rs"]
+#[path = "../tests/check/referees/mod.rs"]
 mod referees;
 
 use std::time::{Duration, Instant};
