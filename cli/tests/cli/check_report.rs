@@ -82,7 +82,7 @@ fn every_line_fits_a_terminal() {
     let mut arguments = vec!["--details", "--explain"];
     arguments.extend(paths.iter().map(String::as_str));
     let (status, said) = check(&arguments);
-    assert_eq!(status, 0, "{said}");
+    assert_eq!(status, 1, "some examples violate every level: {said}");
     assert!(said.matches("All levels:").count() > paths.len(), "{said}");
     assert!(said.lines().all(|line| line.chars().count() <= 100), "{said}");
 }

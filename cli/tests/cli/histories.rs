@@ -58,7 +58,7 @@ fn a_store_is_read_as_a_whole() {
     }
     let output = check(&["--json", &store.path().display().to_string()]);
     let said = text(&output.stdout);
-    assert!(output.status.success(), "{}", text(&output.stderr));
+    assert_eq!(output.status.code(), Some(1), "the queue is wrong: {}", text(&output.stderr));
     let names: Vec<bool> = ["\"name\":\"queue/20240102T2\"", "\"name\":\"set/20240101T1\""]
         .iter()
         .zip(said.lines())

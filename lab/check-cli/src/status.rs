@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use synod_check::history::{Call, History, ModelKind};
-use synod_check::verdict::{Property, Report};
+use synod_check::verdict::{Finding, Property, Report};
 
 /// The result of the whole run; a later variant takes precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,11 +29,13 @@ impl Status {
     /// The status of a history if no property is required: it fails if it violates every level, and
     /// passes if some level was confirmed.
     pub(crate) fn without_requirement(history: &History, report: &Report) -> Status {
+        let holds = |finding: &Finding| report.decided(finding.property) == Some(true);
+        if report.findings.iter().chain(&report.isolation).any(holds) {
+            return Status::Holds;
+        }
         let decided = || levels_of(history).into_iter().map(|level| report.decided(level));
         // The search for a level may give up on a workload whose own invariants are confirmed.
-        let mut guarantees = report.guarantees.iter().chain(&report.watch);
-        let has_guarantee =
-            guarantees.any(|finding| report.decided(finding.property) == Some(true));
+        let has_guarantee = report.guarantees.iter().chain(&report.watch).any(holds);
         if decided().all(|holds| holds == Some(false)) {
             Status::Fails
         } else if decided().any(|holds| holds == Some(true))
@@ -46,10 +48,10 @@ impl Status {
     }
 }
 
-/// The levels that are defined for the operations of a history.
+/// The levels that the checker can judge for the operations of a history.
 fn levels_of(history: &History) -> Vec<Property> {
     use ModelKind::*;
-    use Property::{Eventual, Linearizable, ReadUncommitted, Sequential, Serializable};
+    use Property::{Eventual, Linearizable, ReadUncommitted, Serializable};
     // Unique IDs are stored as a set that is never read.
     let has_reads = history.operations.iter().any(|operation| operation.call == Call::Read);
     match history.model {
@@ -57,8 +59,8 @@ fn levels_of(history: &History) -> Vec<Property> {
         Set if !has_reads => vec![Linearizable],
         Register | Versioned | KeyValue | Etcd => Property::OPERATIONS.to_vec(),
         ListAppend | TxnRegister => [&Property::TRANSACTIONS[..], &[ReadUncommitted]].concat(),
-        Set | Counter => vec![Linearizable, Sequential, Eventual],
-        Bank => vec![Linearizable, Sequential, Serializable],
-        Queue | Bag | Stack | PriorityQueue | Mutex => vec![Linearizable, Sequential],
+        Set | Counter => vec![Linearizable, Eventual],
+        Bank => vec![Linearizable, Serializable],
+        Queue | Bag | Stack | PriorityQueue | Mutex => vec![Linearizable],
     }
 }

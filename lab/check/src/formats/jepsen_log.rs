@@ -233,7 +233,8 @@ fn start_of_named_process(before: &str) -> Option<usize> {
 /// The client that a cell names: a number, a name or a collection. `None` for a damaged cell.
 fn process_name(cell: &str) -> Option<Datum> {
     let is_word = |letter: char| letter.is_alphanumeric() || "-+_.:@".contains(letter);
-    if cell.is_empty() || !(cell.starts_with(['[', '{']) || cell.chars().all(is_word)) {
+    // A data frame writes `NaN` for a missing cell.
+    if matches!(cell, "" | "NaN") || !(cell.starts_with(['[', '{']) || cell.chars().all(is_word)) {
         return None;
     }
     Some(datum(&parse(cell, Notation::Edn).ok()?))

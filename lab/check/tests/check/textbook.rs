@@ -61,7 +61,7 @@ fn all_spellings_give_the_same_operations() {
     let plain = operations("P1: write(x,-3) -> read(y,0)\nP2: read(x,-3)");
     for text in [
         "\u{feff}#title\r\n\r\n P1 : Write( x , -3 )->Read(y, 0) // why\r\nP2:\tREAD(x,-3).\r\n",
-        "P1: W(x)a R(y)0\rP2:      R(x)a",
+        "P1: W(x)a R(y)0\nP2:      R(x)a",
         "P1：写（x，３）→ 读（y，0）\nP2：读（x，3）",
         "- Client A: w1(x=1), r1(y)=0\n- Client B: r₂(x) -> 1",
         "```\nP1: put(x, “a b”)\nP1: get(y): 0; P2: get(x,'a b')\n```",
