@@ -82,7 +82,7 @@ fn every_line_fits_a_terminal() {
     let mut arguments = vec!["--details", "--explain"];
     arguments.extend(paths.iter().map(String::as_str));
     let (status, said) = check(&arguments);
-    assert_eq!(status, 0, "{said}");
+    assert_eq!(status, 1, "some examples violate every level: {said}");
     assert!(said.matches("All levels:").count() > paths.len(), "{said}");
     assert!(said.lines().all(|line| line.chars().count() <= 100), "{said}");
 }
@@ -139,4 +139,27 @@ fn a_closed_pipe_does_not_change_the_exit_status() {
         assert_eq!(output.status.code(), Some(status), "{said}");
         assert!(!said.contains("pipe"), "{said}");
     }
+}
+
+/// Without `--require`, the status is 0 only if some level was confirmed.
+#[test]
+fn the_status_says_whether_any_level_holds() {
+    let unanswered = r#"{"process":0,"f":"write","value":1,"start":0}"#;
+    for (history, status) in [
+        (MISSED_WRITES, 0),
+        ("P1: w(x,1)[0,10]; P2: r(x,7)[20,30]", 1),
+        ("{:process 0 :type :invoke :f :dequeue} {:process 0 :type :ok :f :dequeue :value 7}", 1),
+        (unanswered, 3),
+    ] {
+        let (found, said) = check(&[history]);
+        assert_eq!(found, status, "{said}");
+    }
+}
+
+#[test]
+fn skipped_entries_are_counted() {
+    let history = "{:type :info :stage 1} {:process :nemesis :type :info :f :kill} \
+        {:process 0 :type :invoke :f :write :value 1} {:process 0 :type :ok :f :write :value 1}";
+    let (_, said) = check(&[history]);
+    assert!(said.contains("skipped: 1 event of the nemesis, 1 note\n"), "{said}");
 }

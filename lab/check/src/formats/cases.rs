@@ -18,15 +18,14 @@ use super::lines::{self, LineBuffer};
 use super::options::{Format, ReadPlan};
 use super::split::{Piece, Splitter};
 use crate::builder::Builder;
-use crate::history::ModelKind;
-use crate::recording::Recording;
+use crate::history::{History, ModelKind};
 
 /// Passes the histories of an input to `sink` one by one.
 pub(super) fn read(
     input: impl BufRead,
     name: &str,
     plan: &ReadPlan<'_>,
-    sink: &mut dyn FnMut(Recording),
+    sink: &mut dyn FnMut(History),
 ) -> Result<(), ImportError> {
     let format = Format::Cases.name();
     let mut splitter = Splitter::new(input, Notation::Json, format);
@@ -71,7 +70,9 @@ fn parse_case<'a>(
         let passed = &piece.text.as_bytes()[counted_until..start];
         line += passed.iter().filter(|byte| **byte == b'\n').count() as u32;
         counted_until = start;
-        buffer.add_operation(operation, piece.text, line)?;
+        if !buffer.skips(operation) {
+            buffer.add_operation(operation, piece.text, line)?;
+        }
     }
     if let Some(model) = case.get_some("model") {
         buffer.declared_model = Some(lines::parse_model(model)?);

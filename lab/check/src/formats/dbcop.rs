@@ -20,8 +20,7 @@ use super::form::{Form, Malformed, Notation, datum, parse};
 use super::options::{Format, Options};
 use super::sessions::{Sessions, Transaction, Verb};
 use super::split::Splitter;
-use crate::history::{Access, Datum};
-use crate::recording::Recording;
+use crate::history::{Access, Datum, History};
 
 const EXPECTED_EVENT: &str = "an event {\"write\": true or false, \"variable\": .., \
     \"value\": ..}, or {\"Write\"|\"Read\": {\"variable\": .., \"version\": ..}}";
@@ -32,7 +31,7 @@ pub(super) fn read(
     input: impl BufRead,
     name: &str,
     options: &Options,
-    sink: &mut dyn FnMut(Recording),
+    sink: &mut dyn FnMut(History),
 ) -> Result<(), ImportError> {
     let format = Format::Dbcop.name();
     let mut splitter = Splitter::new(input, Notation::Json, format);
@@ -45,10 +44,6 @@ pub(super) fn read(
         // The splitter does not return the outermost array of an input, but each of its members.
         // So an array here is one bare session, and not the array of all sessions.
         if form.seq().is_some() {
-            // Other formats refuse an input of more than `options::OPERATIONS_MAX` operations, to
-            // bound memory. This file has no such check, so bare sessions accumulate without a
-            // limit. That is deliberate: release 0.4 read any number of them, and a history that it
-            // read must stay readable.
             add_session(&mut bare_sessions, &form, piece.place.line).map_err(locate)?;
         } else {
             let sessions = parse_history(&form, name, piece.place.line).map_err(locate)?;

@@ -9,15 +9,15 @@
 use std::io::BufRead;
 
 use super::encoding::NOT_UTF8;
-use super::error::{ImportError, Place};
+use super::error::{ImportError, Place, quoted};
 use super::form::{Malformed, Notation};
 
 /// Bytes of one top-level JSON or EDN value. Without a limit, one missing bracket would load the
 /// rest of the input into memory.
-pub const FORM_BYTES_MAX: usize = 256 << 20;
+pub(crate) const FORM_BYTES_MAX: usize = 256 << 20;
 
 /// Cuts a stream into the texts of its top-level values.
-pub struct Splitter<R> {
+pub(crate) struct Splitter<R> {
     input: R,
     notation: Notation,
     format: &'static str,
@@ -33,11 +33,11 @@ pub struct Splitter<R> {
 }
 
 /// The text of one top-level value.
-pub struct Piece<'a> {
+pub(crate) struct Piece<'a> {
     /// The text up to and including the closing bracket.
-    pub text: &'a str,
+    pub(crate) text: &'a str,
     /// Where the text begins in the input.
-    pub place: Place,
+    pub(crate) place: Place,
 }
 
 impl Piece<'_> {
@@ -46,13 +46,20 @@ impl Piece<'_> {
         // An offset lies inside the piece or at its end. The `min` only guards against a panic.
         let offset = self.text.len().min(malformed.at as usize);
         let place = self.place.after(&self.text.as_bytes()[..offset]);
-        ImportError::new(format, place, malformed.expected)
+        let mut expected = malformed.expected.into_owned();
+        // A message that says "instead of" has named the form already.
+        if let Some(rest) = self.text.get(offset..).filter(|rest| !rest.is_empty())
+            && !expected.contains("instead of")
+        {
+            expected += &format!("; found {}", quoted(rest));
+        }
+        ImportError::new(format, place, expected)
     }
 }
 
 impl<R: BufRead> Splitter<R> {
     /// A splitter at the start of `input`. `format` is the name of the format, for errors.
-    pub fn new(input: R, notation: Notation, format: &'static str) -> Splitter<R> {
+    pub(crate) fn new(input: R, notation: Notation, format: &'static str) -> Splitter<R> {
         Splitter {
             input,
             notation,
@@ -65,16 +72,14 @@ impl<R: BufRead> Splitter<R> {
     }
 
     /// The next top-level value, or `None` at the end of the input.
-    pub fn next_piece(&mut self) -> Result<Option<Piece<'_>>, ImportError> {
+    pub(crate) fn next_piece(&mut self) -> Result<Option<Piece<'_>>, ImportError> {
         let is_edn = self.notation == Notation::Edn;
         while let Some(byte) = self.peek()? {
             match byte {
                 // A comma is space in EDN, and separates the members of an enclosing array in JSON.
                 b' ' | b'\t' | b'\r' | b'\n' | b'\x0c' | b',' => self.consume(byte),
-                // Only one byte is peeked at a time, so the next two arms skip each byte of their
-                // character by itself. A byte-order mark belongs only at the start of the input.
-                0xef | 0xbb | 0xbf if !self.has_started => self.consume(byte),
-                // Editors and web pages put a no-break space for a space.
+                // Editors and web pages put a no-break space for a space. Only one byte is peeked
+                // at a time, so each of its two bytes is skipped by itself.
                 0xc2 | 0xa0 => self.consume(byte),
                 // A semicolon starts a comment in EDN.
                 b';' if is_edn => self.skip_line()?,

@@ -15,7 +15,11 @@ pub(crate) type Priority<'a> = (i64, &'a Datum);
 pub(crate) fn priority_of(element: &Datum) -> Priority<'_> {
     let number = match element {
         Datum::Int(number) => Some(*number as f64),
-        // A decimal is stored as its text. A text that spells an integer was in quotes.
+        // A ratio or a decimal is stored as its text. A text that spells an integer was in quotes.
+        Datum::Text(text) if let Some((numerator, denominator)) = text.split_once('/') => {
+            let parts = numerator.parse::<f64>().ok().zip(denominator.parse::<f64>().ok());
+            parts.map(|(numerator, denominator)| numerator / denominator)
+        }
         Datum::Text(text) if text.parse::<i64>().is_err() => text.parse().ok(),
         _ => None,
     };
@@ -27,14 +31,14 @@ pub(crate) fn priority_of(element: &Datum) -> Priority<'_> {
 }
 
 /// One priority queue, empty at first.
-pub struct PriorityQueue {
+pub(crate) struct PriorityQueue {
     /// For each [`Value`], its position among all values in ascending order.
-    pub rank: Box<[u32]>,
+    pub(crate) rank: Box<[u32]>,
 }
 
 impl PriorityQueue {
     /// A queue that ranks the values of this history.
-    pub fn new(history: &History) -> PriorityQueue {
+    pub(crate) fn new(history: &History) -> PriorityQueue {
         let mut ascending: Vec<u32> = (0..history.values.len() as u32).collect();
         ascending.sort_by_cached_key(|&value| priority_of(history.values.get(value)));
         let mut rank = vec![0; ascending.len()];
