@@ -152,6 +152,11 @@ pub fn run(args: &Args) -> ExitCode {
 /// Fails if a page or standard output cannot be written. An invalid input only sets the exit
 /// status.
 fn check(args: &Args) -> anyhow::Result<ExitCode> {
+    if let Some(page) = &args.html {
+        let inputs = Vec::from_iter(args.files.iter().map(PathBuf::as_path));
+        synod_output::check(page, synod_output::Kind::Page, &inputs)
+            .with_context(|| format!("--html takes the page to write, not {}", page.display()))?;
+    }
     let mut reader = Reader::default();
     reader.options =
         Options { format: args.format, model: args.model, initial: args.initial.clone() };
@@ -412,7 +417,7 @@ impl Batch<'_> {
         }
         if let Some(page) = &self.args.html {
             let page = numbered(page, self.checked);
-            std::fs::write(&page, html::page(history, &checked.report, &budget))
+            synod_output::write(&page, synod_output::Kind::Page, html::page(history, &checked.report, &budget))
                 .with_context(|| format!("cannot write {}", page.display()))?;
         }
         Ok(())

@@ -4,7 +4,7 @@
 //! A listing is not atomic: the leader uploads and deletes objects while it is read. So an object
 //! counts as lost only if it is listed or linked, cannot be read, and has not expired.
 //!
-//! Backups of release 0.2 (format 1) are read as well; see `names.rs` for the differences.
+//! Backups in format 1 are read as well; see `names.rs` for the differences.
 
 use std::collections::BTreeMap;
 

@@ -77,7 +77,7 @@ impl Chain {
         let at = base.object.to;
         let base_bytes = base.object.base_bytes();
         let Some(created) = base.metadata.age() else {
-            // The base is from release 0.2, which does not list the changes that are uploaded now,
+            // The base is in format 1, whose reader does not list the changes that are uploaded now,
             // and would silently restore an old state. A base that it cannot read prevents that.
             return at != self.tip;
         };

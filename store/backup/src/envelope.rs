@@ -5,7 +5,7 @@
 //! magic 4 · format 1 · key ID · metadata · length of the body · body [· tag 16 · nonce 12] · CRC-32C 4
 //! ```
 //! The numbers are sizes in bytes. The checksum and the authentication tag also cover the object's
-//! name, so one object cannot stand in for another. Format 1, which release 0.2 wrote, has only the
+//! name, so one object cannot stand in for another. Format 1 has only the
 //! links as its metadata.
 
 use std::time::Duration;

@@ -86,7 +86,7 @@ impl<'a> BackupLedger<'a> {
     /// a former leader's delayed proposal could replace the ID that its successor already uses.
     pub(crate) fn set_id_op(self, id: u64) -> Op {
         let by_index = ID_KEYS | self.store.applied().0;
-        // Release 0.2 counts log entries without a command too, so its key may be ahead.
+        // Format 1 counts log entries without a command too, so its key may be ahead.
         let last = self.store.members().range(ID_KEYS..ENCRYPTION_KEY).next_back();
         let last_key = last.map_or(0, |(key, _)| *key);
         set(by_index.max(last_key + 1), format!("{ID_PREFIX}{id}"))
@@ -180,8 +180,7 @@ mod tests {
 
     use super::*;
 
-    /// The entries have the keys and names of release 0.3, so that a leader of either release
-    /// continues the backup.
+    /// The keys and names of the entries are stored, so they must never change.
     #[test]
     fn entries_never_change() {
         let id_entry = set(0xffff_0000_0000_0000, "backup=77".to_owned());

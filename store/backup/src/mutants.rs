@@ -1,5 +1,4 @@
-//! The backup with one rule left out; see [`synod_core::thread_mutants!`]. Most are faults of
-//! release 0.2.
+//! The backup with one rule left out; see [`synod_core::thread_mutants!`].
 
 synod_core::thread_mutants! {
     /// Restore: the newest state is that of the run that began last, even if a deposed leader began

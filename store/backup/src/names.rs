@@ -9,7 +9,7 @@
 //! CLUSTER/bases/horizon-INDEX        earlier objects have expired
 //! ```
 //! `FROM`, `TO` and `AT` are positions, written `TIME-INDEX-REVISION-DIGEST`. Format 1, which
-//! release 0.2 wrote and which is now only read, has `changes/GROUP/RUN_FROM_TO`, and one object
+//! is only read, has `changes/GROUP/RUN_FROM_TO`, and one object
 //! `head` instead of markers and horizons.
 
 use synod_core::{Index, wire_enum, wire_struct};

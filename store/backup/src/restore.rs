@@ -343,7 +343,7 @@ impl Catalog {
 mod tests {
     use super::*;
 
-    /// A restore point has the text that founders of release 0.3 send and read.
+    /// A restore point has the text that founders send to each other.
     #[test]
     fn the_text_of_a_restore_point_never_changes() {
         let text =

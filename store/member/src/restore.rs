@@ -1,6 +1,6 @@
 //! Saved snapshots: reads a file of `snapshot save`, and creates a new cluster from it.
 //!
-//! Snapshots are etcd database files (`synod_etcd_files::image`). Version 0.1 saved the store's own
+//! Snapshots are etcd database files (`synod_etcd_files::image`). The *raw format* is the store's own
 //! state, padded with zeros to a whole sector, and the SHA-256 of both; such files can be read,
 //! too. The new cluster starts as if its members had committed that state first: each data
 //! directory gets a snapshot at index 1, and a log above it. All members need the same file and the
@@ -35,9 +35,9 @@ use crate::revisions::plan_skip;
 
 /// The index of a restored state in the new cluster's log.
 pub(crate) const FIRST: Index = Index(1);
-/// The length of the SHA-256 at the end of a file of version 0.1.
+/// The length of the SHA-256 at the end of a file in the raw format.
 const HASH_BYTES: u64 = 32;
-/// The length of the CRC-32C at the end of the state in a file of version 0.1.
+/// The length of the CRC-32C at the end of the state in a file in the raw format.
 const SUM_BYTES: usize = 4;
 
 /// Why a file is not a usable snapshot.
@@ -72,7 +72,7 @@ pub struct Image {
 
 enum State {
     Etcd(Db),
-    /// The format of version 0.1.
+    /// The raw format.
     Own(SnapshotRef),
 }
 
@@ -133,7 +133,7 @@ impl Image {
     }
 }
 
-/// Opens a file in the format of version 0.1.
+/// Opens a file in the raw format.
 fn open_own(path: &Path, file: File, hash: Hash) -> Result<SnapshotRef, ImageError> {
     let io = |source| ImageError::Io { path: path.to_owned(), source };
     let wrong = |what: &str| ImageError::Wrong { path: path.to_owned(), what: what.to_owned() };

@@ -193,7 +193,7 @@ fn a_cluster_begins_above_what_clients_have_seen() {
     assert_eq!(why["message"], "etcdserver: mvcc: required revision has been compacted");
 }
 
-/// A file that version 0.1 saved is still restored.
+/// A file in the raw format is still restored.
 #[test]
 fn an_older_snapshot_is_restored() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR"))

@@ -104,7 +104,7 @@ impl InitialCluster {
         first_eight(hash)
     }
 
-    /// The member's id in clusters that version 0.1 founded.
+    /// The member's id in clusters whose IDs were derived with SHA-256.
     fn former_member_id(&self, name: &str) -> Option<NodeId> {
         let mut hash = Sha256::new();
         hash.update(b"synod member");
@@ -116,7 +116,7 @@ impl InitialCluster {
         Some(NodeId(first_eight(hash)))
     }
 
-    /// The id of a cluster that version 0.1 founded with these members.
+    /// The id of a cluster with these members, if its IDs were derived with SHA-256.
     #[must_use]
     pub fn former_cluster_id(&self) -> u64 {
         let mut hash = Sha256::new();
