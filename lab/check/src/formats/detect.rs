@@ -47,6 +47,8 @@ pub fn detect(text: &[u8]) -> Result<Format, ImportError> {
         // Only EDN has comments after a semicolon, lists in parentheses, and tags.
         _ if preamble.has_edn_comment => Ok(Format::Edn),
         Some(b'(' | b'#') => Ok(Format::Edn),
+        // The process of a log's first event may be a collection.
+        _ if begins_with_log_event(content) => Ok(Format::JepsenLog),
         // dbcop's text starts with a bracket too (`[x:=1]`), so it must be tried before JSON and
         // EDN.
         _ if dbcop_text::recognizes(content) => Ok(Format::Dbcop),
@@ -101,6 +103,11 @@ fn is_jepsen_log(head: &[u8]) -> bool {
     let text = String::from_utf8_lossy(&head[..head.len().min(HEAD_BYTES)]);
     let mut lines = text.lines().take(LOG_LINES_TO_DETECT);
     lines.any(|line| jepsen_log::is_event(line) || line.contains("jepsen."))
+}
+
+fn begins_with_log_event(content: &[u8]) -> bool {
+    let line = content.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    jepsen_log::begins_with_event(&String::from_utf8_lossy(line))
 }
 
 /// Tells EDN from JSON by the first key inside the brackets: `:process` or `"process"`. The

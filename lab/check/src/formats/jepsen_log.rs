@@ -105,6 +105,11 @@ pub(super) fn is_event(line: &str) -> bool {
     Cells::find(line).is_some()
 }
 
+/// Whether a line is an event without a prefix.
+pub(super) fn begins_with_event(line: &str) -> bool {
+    Cells::find(line).is_some_and(|cells| cells.process.start == 0)
+}
+
 fn is_client_event(line: &str) -> bool {
     Cells::find(line).is_some_and(|cells| line[cells.process] != *NEMESIS)
 }

@@ -140,11 +140,12 @@ fn unusable_inputs_are_refused_with_place_and_expectation() {
     says(b"{:process 0, :type :invoke, :f :read", 1, 37, "closed");
     says(b"{:process 0, :type :invoke, :f :fly, :value 1}", 1, 32, "known function");
     says(b"{:process 0, :type :done, :f :read}", 1, 20, "invoke, ok, fail or info");
-    says(b"{:process 0, :type :invoke, :f :cas, :value 1}", 1, 45, "two values");
+    says(b"{:process 0, :type :invoke, :f :cas, :value [1]}", 1, 45, "two values");
+    says(b"{:process 0, :type :invoke, :f :cas, :value 1}", 1, 1, "two values");
     let op = br#"{"process":0,"f":"write","key":"x","value":4,"start":"a","end":10}"#;
     says(op, 1, 54, "whole number");
     says(b"{\"process\":0,\n\"f\":\"write\",\n\"key\":\"x\"}", 1, 1, "start");
-    says(b"INFO  jepsen.util - x\t:invoke\t:read\tnil\n", 1, 21, "process number");
+    says(b"INFO  jepsen.util - n/a\t:invoke\t:read\tnil\n", 1, 21, "process number");
     says(b"INFO  jepsen.util - 1\t:invoke\t:fly\tnil\n", 1, 31, ":read, :write or :cas");
     says(b"{\"id\":1,\"ops\":4}", 1, 15, "array");
     let report = br#"{"ClientId":1,"Input":{"Type":"fly"},"Call":1,"Output":{},"Return":2}"#;
