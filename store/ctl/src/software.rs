@@ -28,7 +28,8 @@ impl Software {
 
 /// Asks for all that Synod adds to etcd's status. Returns `None` if the call fails.
 pub(crate) async fn extension(client: &mut Client) -> Option<StatusExtension> {
-    client.call(Method::Status, &StatusRequestExtension { wants_software: true }).await.ok()
+    let request = StatusRequestExtension { wants_software: true, ..Default::default() };
+    client.call(Method::Status, &request).await.ok()
 }
 
 /// One phrase for all members, such as `raft, Synod 0.3.0`. During an upgrade it names several

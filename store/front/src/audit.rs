@@ -1,5 +1,6 @@
-//! The audit lines: one line in the log for each change of access, which says who has made it, from
-//! where, and what it is. No line has a password, a hash or a token.
+//! The audit lines: one line in the log for each change of access, deletion of many keys,
+//! compaction, alarm and quota. It says who has made the change, from where, and what it is. No line
+//! has a value, a password, a hash or a token.
 //!
 //! The member that a client has called writes the line, because only it knows the client. A change
 //! can take effect after its call has timed out or was cancelled, so such a call leaves a line too.
@@ -8,11 +9,16 @@ use std::sync::Arc;
 
 use synod_core::NodeId;
 use synod_kv::auth::{Access, AuthOp};
+use synod_kv::op::{Alarm, AlarmKind, DeleteRange, Op};
+use synod_kv::quota::QuotaLimits;
 use synod_node::Edit;
 
 use crate::call::origin::Origin;
 use crate::call::record::printable;
 use crate::status::{self, Code, Status};
+
+/// The bytes of a deleted range's first key, and of its end, that a line shows.
+const SHOWN_KEY_BYTES: usize = 256;
 
 /// The content of an audit line. Fields that do not apply are `None`, and are not logged.
 #[derive(Debug, Default)]
@@ -30,6 +36,18 @@ pub struct AuditLine {
     range_end: Option<String>,
     member: Option<NodeId>,
     peer_urls: Option<String>,
+    /// The number of deleted keys.
+    deleted: Option<u64>,
+    lease: Option<String>,
+    alarm: Option<&'static str>,
+    /// The prefix of a quota.
+    prefix: Option<String>,
+    max_bytes: Option<u64>,
+    max_keys: Option<u64>,
+    /// The oldest revision that a compaction keeps.
+    compact_revision: Option<i64>,
+    /// The store's revision after the change.
+    revision: Option<i64>,
 }
 
 /// Logs an [`AuditLine`] with further fields and a message.
@@ -46,6 +64,14 @@ macro_rules! log {
             range_end = $line.range_end,
             member = $line.member.map(tracing::field::display),
             peer_urls = $line.peer_urls,
+            deleted = $line.deleted,
+            lease = $line.lease,
+            alarm = $line.alarm,
+            prefix = $line.prefix,
+            max_bytes = $line.max_bytes,
+            max_keys = $line.max_keys,
+            compact_revision = $line.compact_revision,
+            revision = $line.revision,
             $($rest)*
         )
     };
@@ -118,6 +144,50 @@ impl AuditLine {
         }
     }
 
+    /// The line for a request that deletes many keys. `delete` is the range that it names.
+    pub(crate) fn of_deletion(op: &Op, delete: Option<&DeleteRange>) -> AuditLine {
+        let shown = |key: &[u8]| printable(&key[..key.len().min(SHOWN_KEY_BYTES)]);
+        AuditLine {
+            key: delete.map(|delete| shown(&delete.key)),
+            range_end: delete.map(|delete| shown(&delete.range_end)),
+            lease: if let Op::LeaseRevoke { id } = op { Some(format!("{id:x}")) } else { None },
+            ..Self::new("keys deleted")
+        }
+    }
+
+    /// The line for a compaction that keeps the revisions from `revision` on.
+    pub(crate) fn of_compaction(revision: i64) -> AuditLine {
+        AuditLine { compact_revision: Some(revision), ..Self::new("history compacted") }
+    }
+
+    /// The line for an alarm that is raised or disarmed.
+    pub(crate) fn of_alarm(event: &'static str, alarm: Alarm) -> AuditLine {
+        let kind = match alarm.kind {
+            AlarmKind::NoSpace => "NOSPACE",
+            AlarmKind::Corrupt => "CORRUPT",
+        };
+        AuditLine { alarm: Some(kind), member: Some(NodeId(alarm.member)), ..Self::new(event) }
+    }
+
+    /// The line for the quota of a prefix. `QuotaLimits::NONE` removes the quota.
+    pub(crate) fn of_quota(prefix: &[u8], limits: QuotaLimits) -> AuditLine {
+        let event = if limits == QuotaLimits::NONE { "quota removed" } else { "quota set" };
+        AuditLine {
+            prefix: Some(printable(prefix)),
+            max_bytes: Some(limits.bytes).filter(|max| *max > 0),
+            max_keys: Some(limits.keys).filter(|max| *max > 0),
+            ..Self::new(event)
+        }
+    }
+
+    pub(crate) fn with_deleted(self, keys: u64) -> AuditLine {
+        AuditLine { deleted: Some(keys), ..self }
+    }
+
+    pub(crate) fn at_revision(self, revision: i64) -> AuditLine {
+        AuditLine { revision: Some(revision), ..self }
+    }
+
     /// Adds the peer URLs of a member, or of the members that remain.
     #[must_use]
     pub fn with_peer_urls(self, urls: &[String]) -> AuditLine {
@@ -148,6 +218,11 @@ impl AuditLine {
         log!(info, self, "audit: {}", self.event);
     }
 
+    /// Writes the line for a change whose outcome is unknown.
+    pub(crate) fn log_unconfirmed(&self, why: &str) {
+        log!(warn, self, error = why, "audit: unconfirmed: {}", self.event);
+    }
+
     /// Runs a change, and writes the line unless the change has certainly had no effect.
     ///
     /// # Errors
@@ -156,15 +231,32 @@ impl AuditLine {
         self,
         change: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, Status> {
-        let mut unconfirmed = Unconfirmed { line: &self, why: Some("the call has ended".into()) };
+        let reply = self.unless_confirmed(change).await?;
+        self.log();
+        Ok(reply)
+    }
+
+    /// As [`AuditLine::around`], for a proposal. The line gets the revision that it returns.
+    pub(crate) async fn around_proposal<T>(
+        self,
+        proposal: impl Future<Output = Result<(i64, T), Status>>,
+    ) -> Result<(i64, T), Status> {
+        let (revision, reply) = self.unless_confirmed(proposal).await?;
+        self.at_revision(revision).log();
+        Ok((revision, reply))
+    }
+
+    /// Runs a change, and writes the line as unconfirmed if its outcome stays unknown.
+    async fn unless_confirmed<T>(
+        &self,
+        change: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        let mut unconfirmed = Unconfirmed { line: self, why: Some("the call has ended".into()) };
         let outcome = change.await;
         unconfirmed.why = match &outcome {
             Err(error) if may_take_effect(error) => Some(error.message.to_string()),
             _ => None,
         };
-        if outcome.is_ok() {
-            self.log();
-        }
         outcome
     }
 }
@@ -178,13 +270,13 @@ struct Unconfirmed<'a> {
 impl Drop for Unconfirmed<'_> {
     fn drop(&mut self) {
         if let Some(why) = &self.why {
-            log!(warn, self.line, error = why, "audit: unconfirmed: {}", self.line.event);
+            self.line.log_unconfirmed(why);
         }
     }
 }
 
 /// Whether a change that has failed with this error may be in the log nevertheless.
-fn may_take_effect(error: &Status) -> bool {
+pub(crate) fn may_take_effect(error: &Status) -> bool {
     match error.code {
         Code::Unavailable => *error != status::unhealthy(),
         Code::ResourceExhausted => *error == status::too_many_requests(),

@@ -33,7 +33,7 @@
 //! | [`body`] | response bodies, which also run the handlers of streams |
 //! | [`service`] | the handler of each RPC |
 //! | [`auth`] | password hashes and JSON Web Tokens |
-//! | [`audit`] | the log's lines for changes of access |
+//! | [`audit`] | the log's lines for changes of access and of much data; `deletions` limits their number |
 //! | `convert` | conversion between etcd's messages and the store's operations |
 //! | [`backend`] | the interface to the replica |
 //! | [`call`] | the parts of a call, over any transport |
@@ -53,6 +53,7 @@ pub mod body;
 pub mod call;
 pub mod contract;
 pub mod convert;
+mod deletions;
 pub mod fairness;
 pub mod flag_values;
 pub mod fuzzing;

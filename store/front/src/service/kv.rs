@@ -22,13 +22,16 @@ use synod_kv::{OpError, Store};
 
 use super::caller::Requester;
 use super::{Service, decode};
+use crate::audit::AuditLine;
 use crate::background::{failed, run_if_large, run_long, run_reading};
 use crate::call::budget::Share;
 use crate::call::metadata::Metadata;
+use crate::call::origin::Origin;
 use crate::call::payload::{self, Framed, Payload, Pieces};
 use crate::call::stream::{Inbox, Outbox};
 use crate::contract::{Call, Level};
 use crate::convert::{reply, request};
+use crate::deletions::may_delete_many;
 use crate::fairness::Flow;
 use crate::status::{self, Code, Status};
 
@@ -434,7 +437,12 @@ impl Service {
     }
 
     /// Proposes a checked put, deletion or transaction, and returns its response.
-    pub(super) async fn write(&self, who: &Requester, op: Op) -> Result<Payload, Status> {
+    pub(super) async fn write(
+        &self,
+        who: &Requester,
+        origin: &Origin,
+        op: Op,
+    ) -> Result<Payload, Status> {
         // If applying the write had to wait for the disk, all later writes would wait with it. So
         // its operands are read first.
         if let Some(operands) = self.cold_operands(&op) {
@@ -447,7 +455,12 @@ impl Service {
             self.check_permission(who, &op).await?;
             reservation = self.reserve_for_write(who, &op).await?;
         }
-        let (_, reply) = self.propose(who, op).await?;
+        let outcome = if may_delete_many(&op) {
+            Box::pin(self.propose_deletion(who, origin, op)).await
+        } else {
+            self.propose(who, op).await
+        };
+        let (_, reply) = outcome.inspect_err(|error| self.audit_refusal(origin, error))?;
         let header = self.header(0);
         let bytes = reservation.as_ref().map_or(0, |reservation| reservation.share.bytes());
         run_if_large(bytes, move || encode_write(header, &reply)).await?
@@ -469,7 +482,7 @@ impl Service {
         if txn.is_read_only() {
             self.read_txn(who, metadata, txn).await
         } else {
-            self.write(who, Op::Txn(txn)).await
+            self.write(who, &metadata.origin, Op::Txn(txn)).await
         }
     }
 
@@ -570,10 +583,17 @@ impl Service {
 
     /// Discards the history before a revision. As in etcd, the space is freed in the background,
     /// and only a `physical` request waits for that.
-    pub(super) async fn compact(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
+    pub(super) async fn compact(
+        &self,
+        who: &Requester,
+        origin: &Origin,
+        body: Bytes,
+    ) -> Result<Payload, Status> {
         let request: pb::CompactionRequest = decode(body)?;
         self.allow(Call::Compact, Level::Linearizable)?;
-        let (revision, _) = self.propose(who, Op::Compact { revision: request.revision }).await?;
+        let line = AuditLine::of_compaction(request.revision).by_client(origin);
+        let proposal = self.propose(who, Op::Compact { revision: request.revision });
+        let (revision, _) = line.around_proposal(proposal).await?;
         if request.physical {
             self.backend.compacted(request.revision).await?;
         }

@@ -16,6 +16,7 @@ use super::caller::Requester;
 use super::{Service, decode};
 use crate::background::{AT_A_TIME, run_if_large};
 use crate::call::metadata::Metadata;
+use crate::call::origin::Origin;
 use crate::call::payload::Payload;
 use crate::call::stream::{Inbox, Outbox};
 use crate::contract::{Call, Level};
@@ -75,11 +76,13 @@ impl Service {
     pub(super) async fn lease_revoke(
         &self,
         who: &Requester,
+        origin: &Origin,
         body: Bytes,
     ) -> Result<Payload, Status> {
         let request: pb::LeaseRevokeRequest = decode(body)?;
         self.allow(Call::Lease, Level::Linearizable)?;
-        let (revision, _) = self.propose(who, Op::LeaseRevoke { id: request.id }).await?;
+        let (revision, _) =
+            self.propose_deletion(who, origin, Op::LeaseRevoke { id: request.id }).await?;
         Ok(Payload::encode(&pb::LeaseRevokeResponse {
             header: Some(self.header(revision).message()),
         }))

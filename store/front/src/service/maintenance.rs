@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use prost::Message;
 use sha2::{Digest, Sha256};
 use synod_api::etcdserverpb as pb;
-use synod_core::{NodeId, Role};
+use synod_core::{Lineage, Managed, NodeId, Role, Wire};
 use synod_kv::hash::CompactionHash;
 use synod_kv::op::{Alarm, AlarmAction, AlarmKind, Op, OpReply};
 
@@ -17,6 +17,7 @@ use crate::audit::AuditLine;
 use crate::backend::Image;
 use crate::background::{drop_later, run_long, run_upkeep};
 use crate::call::metadata::Metadata;
+use crate::call::origin::Origin;
 use crate::call::payload::Payload;
 use crate::call::stream::{Inbox, Outbox};
 use crate::contract::{Call, Level};
@@ -36,12 +37,15 @@ const EMPTY_BYTES: u64 = 4096;
 /// Keys of a large deletion that the Hash call completes before it yields.
 const DELETION_STEP_KEYS: usize = 500;
 
-/// A field after those of etcd's `StatusRequest`, which etcd and earlier releases skip.
+/// Fields after those of etcd's `StatusRequest`, which etcd and earlier releases skip.
 #[derive(Clone, Message)]
 pub struct StatusRequestExtension {
     /// Whether the response should name the protocol and the release. etcd's clients never set it.
     #[prost(bool, tag = "1000")]
     pub wants_software: bool,
+    /// Whether the response should have the store's lineage.
+    #[prost(bool, tag = "1001")]
+    pub wants_lineage: bool,
 }
 
 /// Fields after those of etcd's `StatusResponse`, which other clients skip.
@@ -62,6 +66,10 @@ pub struct StatusExtension {
     /// One line about the witness of a two-member cluster; empty without one.
     #[prost(string, tag = "1003")]
     pub witness: String,
+    /// The encoded `SavedLineage` of the store, if the request asked for it. A client can tell from
+    /// it whether a backup is of this cluster's history.
+    #[prost(bytes = "bytes", tag = "1004")]
+    pub lineage: Bytes,
 }
 
 impl Service {
@@ -103,6 +111,11 @@ impl Service {
             self.backend.contract().protocol.clone_into(&mut extension.protocol);
             env!("CARGO_PKG_VERSION").clone_into(&mut extension.release);
         }
+        if request.wants_lineage
+            && let Some(saved) = store.lineage().and_then(Lineage::saved)
+        {
+            extension.lineage = saved.to_bytes();
+        }
         if extension.encoded_len() == 0 {
             return Ok(Payload::encode(&response));
         }
@@ -112,7 +125,12 @@ impl Service {
 
     /// Lists, raises or clears alarms. As in etcd, any user may list them, but only root may change
     /// them. The type `NONE` lists all alarms, and changes none.
-    pub(super) async fn alarm(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
+    pub(super) async fn alarm(
+        &self,
+        who: &Requester,
+        origin: &Origin,
+        body: Bytes,
+    ) -> Result<Payload, Status> {
         use pb::alarm_request::AlarmAction as Action;
         let request: pb::AlarmRequest = decode(body)?;
         let unknown = |what: &str| {
@@ -142,11 +160,14 @@ impl Service {
             }
             (action, Some(kind)) => {
                 let alarm = Alarm { member: request.member_id, kind };
-                let action = match action {
-                    Action::Activate => AlarmAction::Activate(alarm),
-                    _ => AlarmAction::Deactivate(alarm),
+                let (action, event) = match action {
+                    Action::Activate => (AlarmAction::Activate(alarm), "alarm raised"),
+                    _ => (AlarmAction::Deactivate(alarm), "alarm disarmed"),
                 };
-                match self.propose(who, Op::Alarm(action)).await? {
+                let line = AuditLine::of_alarm(event, alarm).by_client(origin);
+                let outcome = line.around_proposal(self.propose(who, Op::Alarm(action))).await;
+                self.note_alarm_change();
+                match outcome? {
                     (revision, OpReply::Alarm(alarms)) => (revision, alarms),
                     (_, other) => return Err(status::mismatched(&other)),
                 }

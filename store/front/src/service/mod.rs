@@ -18,11 +18,13 @@
 //! | `queue`, `lock`, `election` | locks and elections, built from keys and leases |
 //! | `cluster`, `maintenance` | membership, alarms and snapshots |
 //! | `tenants`, `usage` | Synod's own calls for quotas and usage |
+//! | `data_audit` | the log's lines for deletions of many keys, and for a full store |
 //! | `probe`, `monitoring`, `process`, `reflection` | health, metrics, and the API's description |
 
 mod auth;
 mod caller;
 mod cluster;
+mod data_audit;
 mod election;
 mod kv;
 mod lease;
@@ -103,6 +105,7 @@ pub struct Service {
     /// Permits for calls of the JSON gateway.
     gateway: Arc<Semaphore>,
     freshness: levels::Freshness,
+    data_audit: data_audit::DataAudit,
     /// Whether authentication is enabled. The store sets it, and calls read it without the store's
     /// lock.
     auth_switch: Arc<AtomicBool>,
@@ -136,6 +139,7 @@ impl Service {
         backend.store().write().hub().limit_batches(options.response_bytes_max());
         let requests_budget = Arc::new(MemoryBudget::new(REQUESTS_BYTES_MAX));
         let watches_budget = requests_budget.part_up_to(options.memory_bytes / WATCHES_SHARE);
+        let data_audit = data_audit::DataAudit::new(&backend.store().read());
         let service = Arc::new(Service {
             backend,
             auth_switch,
@@ -153,6 +157,7 @@ impl Service {
             broad: Turns::new(BROAD_MAX),
             usage_scans: Semaphore::new(usage::USAGE_SCANS_MAX),
             freshness: levels::Freshness::new(),
+            data_audit,
         });
         service.spawn_progress_notifier(service.options.progress_interval);
         service.spawn_token_expiry();
@@ -251,9 +256,11 @@ impl Service {
         };
         match method {
             Method::Range => self.range(&who, metadata, body).await,
-            Method::Put => self.write(&who, self.check_put(body)?).await,
+            Method::Put => self.write(&who, &metadata.origin, self.check_put(body)?).await,
             Method::Txn => self.txn(&who, metadata, body).await,
-            Method::DeleteRange => self.write(&who, self.check_delete(body)?).await,
+            Method::DeleteRange => {
+                self.write(&who, &metadata.origin, self.check_delete(body)?).await
+            }
             _ => Box::pin(self.answer_infrequent(&who, method, metadata, body)).await,
         }
     }
@@ -271,19 +278,19 @@ impl Service {
         }
         let origin = &metadata.origin;
         match method {
-            Method::Compact => self.compact(who, body).await,
+            Method::Compact => self.compact(who, origin, body).await,
             Method::LeaseGrant => self.lease_grant(who, body).await,
-            Method::LeaseRevoke => self.lease_revoke(who, body).await,
+            Method::LeaseRevoke => self.lease_revoke(who, origin, body).await,
             Method::LeaseTimeToLive => self.lease_time_to_live(who, body).await,
             Method::LeaseLeases => self.lease_leases(who, body).await,
             Method::Status => self.status(body),
-            Method::Alarm => self.alarm(who, body).await,
+            Method::Alarm => self.alarm(who, origin, body).await,
             Method::Defragment => self.defragment(body).await,
             Method::Hash => self.hash(body).await,
             Method::HashKv => self.hash_kv(body).await,
             Method::Usage => self.usage(who, body).await,
-            Method::QuotaSet => self.quota_set(who, body).await,
-            Method::QuotaRemove => self.quota_remove(who, body).await,
+            Method::QuotaSet => self.quota_set(who, origin, body).await,
+            Method::QuotaRemove => self.quota_remove(who, origin, body).await,
             Method::QuotaList => self.quota_list(body).await,
             Method::Clients => self.busiest_clients(body).await,
             Method::MoveLeader => self.move_leader(body).await,

@@ -30,6 +30,7 @@ use crate::call::payload::Payload;
 use crate::call::record::{begins_with_write, first_key};
 use crate::contract::Level;
 use crate::convert::request;
+use crate::deletions::may_delete_many;
 use crate::fairness::{AdmittedRead, Flow};
 use crate::metrics::Tally;
 use crate::outcome::{Failure, Outcome};
@@ -231,6 +232,10 @@ impl Service {
         {
             return Ok(Plan::General);
         }
+        // The audit line of a deletion needs the request after it is applied.
+        if may_delete_many(&op) {
+            return Ok(Plan::General);
+        }
         if !who.has_user() {
             return Ok(Plan::Write(op, None));
         }
@@ -269,12 +274,19 @@ impl Service {
         match (result, retry) {
             (Ok(reply), _) => call.end(self.write_answer_now(&reply)),
             // The write had no effect, so it is safe to repeat.
-            (Err(OpError::AuthRevisionOld), Some(retry)) => call.run(async move {
-                let Retry { who, op } = *retry;
-                self.read_barrier_if_any().await?;
-                self.write(&who, op).await
-            }),
-            (Err(error), _) => call.end(Err(error.into())),
+            (Err(OpError::AuthRevisionOld), Some(retry)) => {
+                let origin = call.tally.record.origin.clone();
+                call.run(async move {
+                    let Retry { who, op } = *retry;
+                    self.read_barrier_if_any().await?;
+                    self.write(&who, &origin, op).await
+                })
+            }
+            (Err(error), _) => {
+                let error = Status::from(error);
+                self.audit_refusal(&call.tally.record.origin, &error);
+                call.end(Err(error))
+            }
         }
     }
 

@@ -11,8 +11,10 @@ use synod_kv::quota::{QUOTA_PREFIX_BYTES_MAX, Quota, QuotaLimits, kubernetes};
 
 use super::caller::Requester;
 use super::{Service, decode};
+use crate::audit::AuditLine;
 use crate::background::{failed, run_short};
 use crate::call::clients::INTERVAL;
+use crate::call::origin::Origin;
 use crate::call::payload::Payload;
 use crate::call::record::printable;
 use crate::metrics::{Kind, Page};
@@ -20,7 +22,12 @@ use crate::status::{Code, Status};
 
 impl Service {
     /// Creates or replaces the quota of a prefix, and returns it with its usage.
-    pub(super) async fn quota_set(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
+    pub(super) async fn quota_set(
+        &self,
+        who: &Requester,
+        origin: &Origin,
+        body: Bytes,
+    ) -> Result<Payload, Status> {
         let pb::QuotaSetRequest { prefix, max_bytes, max_keys } = decode(body)?;
         if prefix.len() > QUOTA_PREFIX_BYTES_MAX {
             let why = format!(
@@ -37,7 +44,7 @@ impl Service {
             return Err(Status::new(Code::InvalidArgument, why));
         }
         let limits = QuotaLimits { bytes: max_bytes as u64, keys: max_keys as u64 };
-        self.change_quota(who, &prefix, limits).await?;
+        self.change_quota(who, origin, &prefix, limits).await?;
         Ok(Payload::encode(&self.quotas(|quota| quota.prefix == prefix)))
     }
 
@@ -45,6 +52,7 @@ impl Service {
     pub(super) async fn quota_remove(
         &self,
         who: &Requester,
+        origin: &Origin,
         body: Bytes,
     ) -> Result<Payload, Status> {
         let pb::QuotaRemoveRequest { prefix } = decode(body)?;
@@ -56,7 +64,7 @@ impl Service {
                 "synod: this prefix has no quota; `synod quota list` shows all",
             ));
         }
-        self.change_quota(who, &prefix, QuotaLimits::NONE).await?;
+        self.change_quota(who, origin, &prefix, QuotaLimits::NONE).await?;
         Ok(Payload::encode(&response))
     }
 
@@ -70,18 +78,14 @@ impl Service {
     async fn change_quota(
         &self,
         who: &Requester,
+        origin: &Origin,
         prefix: &Bytes,
         limits: QuotaLimits,
     ) -> Result<(), Status> {
         let op = Op::PrefixQuota { prefix: prefix.clone(), limits };
         self.backend.store().read().precheck(&op)?;
-        self.propose(who, op).await?;
-        tracing::info!(
-            prefix = printable(prefix),
-            max_bytes = limits.bytes,
-            max_keys = limits.keys,
-            "changed a quota"
-        );
+        let line = AuditLine::of_quota(prefix, limits).by_client(origin);
+        line.around_proposal(self.propose(who, op)).await?;
         if let Some(warning) = kubernetes::warning(prefix, limits) {
             tracing::warn!(prefix = printable(prefix), "{warning}");
         }
@@ -128,7 +132,8 @@ impl Service {
         }))
     }
 
-    /// Forgets the clients' older load and logs full quotas, as long as the service lives.
+    /// Forgets the clients' older load, and logs full quotas and the sums of deletions, as long as
+    /// the service lives.
     pub(super) fn spawn_tenant_monitor(self: &Arc<Self>) {
         let service = Arc::downgrade(self);
         tokio::spawn(async move {
@@ -137,6 +142,7 @@ impl Service {
                 tokio::time::sleep(INTERVAL).await;
                 let Some(service) = service.upgrade() else { return };
                 service.clients.rotate();
+                service.tend_audit();
                 log_full_quotas(&service.backend.store().read(), &mut refusals);
             }
         });
