@@ -64,7 +64,7 @@ pub(crate) fn tips(sorted: &[Object]) -> Vec<Object> {
 
 impl Catalog {
     /// All objects that lead to `tip`, oldest first.
-    fn ancestors(&self, tip: Object) -> BTreeSet<Object> {
+    pub(crate) fn ancestors(&self, tip: Object) -> BTreeSet<Object> {
         let mut found = BTreeSet::new();
         // A marker begins where it ends, so its predecessors are all objects that end there.
         let mut pending = vec![Object { kind: Kind::Marker, ..tip }];

@@ -20,7 +20,7 @@
 //! |---|---|
 //! | writing | `journal` on every member; on the leader `uploader`, `session`, `chain`, `base`, `audit`, `retention` |
 //! | its state | `state`, `health`; in the cluster `ledger`, which `tracker` writes |
-//! | reading | `catalog`, `branches`, `timeline`, `restore`, `replay` |
+//! | reading | `catalog`, `branches`, `timeline`, `restore`, `replay`; `changelog` for `synod history` and `undo` |
 //! | the format | `names`, `envelope`, `key` |
 //! | requests | `bucket`, `client` |
 //!
@@ -33,6 +33,7 @@ mod branches;
 mod bucket;
 mod catalog;
 mod chain;
+mod changelog;
 mod client;
 mod directory;
 mod envelope;
@@ -60,6 +61,7 @@ mod uploader;
 pub use branches::Branch;
 pub use bucket::Bucket;
 pub use catalog::{Catalog, Range};
+pub use changelog::{Changelog, Commit, Commits, Listing, Since};
 pub use client::Client;
 pub use directory::DirectoryName;
 pub use error::Error;

@@ -75,7 +75,7 @@ impl Replay {
 
 /// Frees the memory and disk space of compacted versions, as the cluster did. Otherwise a restore
 /// would need room for every version since the base.
-fn free_compacted(store: &mut Store) {
+pub(crate) fn free_compacted(store: &mut Store) {
     while store.scrub(1 << 16) {}
     let Some(reclaim) = store.take_reclaim() else { return };
     store.reclaimed(&reclaim.run());

@@ -145,7 +145,7 @@ impl Catalog {
 
     /// Reachable objects that cover every restorable state, oldest first, without the duplicates
     /// that deposed leaders have uploaded.
-    fn line(&self) -> Vec<Object> {
+    pub(crate) fn line(&self) -> Vec<Object> {
         let mut line: Vec<Object> = Vec::new();
         for object in self.reachable().into_iter().rev() {
             let is_needed = line.last().is_none_or(|next| {
