@@ -83,7 +83,7 @@ restore:
   # If `synod backup list` shows several.
   cluster: ""
   branch: ""
-  # For clients that have seen later revisions, such as Kubernetes: 1000000000.
+  # By default the new cluster skips all revisions that clients can have seen. 0 keeps the revision and the history.
   bumpRevision: ""
   keySecret: ""  # If it differs from backup.keySecret.
 
