@@ -186,7 +186,7 @@ fn every_protocol_works_or_refuses() {
 #[test]
 fn every_format_is_read() {
     for name in ["release-0.2/store/backup-1", "release-0.3/store/backup-2"] {
-        let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/data").join(name);
+        let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("tests/data").join(name);
         let said = succeeds(&[
             "backup",
             "verify",
