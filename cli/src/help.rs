@@ -21,6 +21,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Start here", &["tour", "demo", "play"]),
     ("Run a cluster", &["serve", "witness", "proxy", "keygen", "contract"]),
     ("Keys, leases and locks", &["put", "get", "del", "txn", "watch", "lease", "lock", "elect"]),
+    ("Mistakes", &["history", "undo"]),
     ("Monitoring", &["status", "top", "usage", "endpoint", "hashkv", "alarm", "chain"]),
     (
         "Members and maintenance",

@@ -25,6 +25,7 @@ mod endpoint;
 mod errors;
 mod etcdctl_json;
 mod failover;
+mod history;
 mod key_call;
 mod kv;
 mod lease;
@@ -96,6 +97,10 @@ pub enum Command {
     Txn(WithFlags<txn::Txn, Caller>),
     /// Watch a key, or a range of keys
     Watch(WithFlags<watch::Watch, MemberChoice>),
+    /// List the changes of a key, or of a range of keys; with a backup also their times and users
+    History(history::list::History),
+    /// Put back what one revision changed, without overwriting later changes
+    Undo(history::undo::Undo),
     /// Grant, revoke, renew and list leases
     #[command(subcommand)]
     Lease(lease::Lease),
@@ -221,6 +226,8 @@ async fn carry_out(target: &Target, command: &Command) -> Result<ExitCode> {
     }
     let connection = Route::to_endpoints(target).await?;
     match command {
+        Command::History(asked) => history::list::run(&connection, asked).await,
+        Command::Undo(undo) => history::undo::run(&connection, undo).await,
         Command::Lease(lease) => lease::run(&connection, lease).await,
         Command::Compact(compact) => cluster::compact(&connection, compact).await,
         Command::Lock(lock) => lock::lock(&connection, lock).await,
