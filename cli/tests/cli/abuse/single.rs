@@ -1,7 +1,6 @@
 //! Single requests within the size limit that would cost far more memory than their size.
 
 use std::io::BufRead;
-use std::process::Command;
 
 use prost::Message;
 use serde_json::{Value, json};
@@ -10,7 +9,8 @@ use synod_api::etcdserverpb as pb;
 
 use super::good::Victim;
 use crate::common::grpc::{call, field};
-use crate::common::{Cluster, Process, base64, has_slow_profile, until};
+use crate::common::memory_limit::start_limited;
+use crate::common::{Cluster, Process, base64, has_slow_profile};
 
 const TOO_MANY_OPS: &str = "etcdserver: too many operations in txn request";
 const MEGABYTE: usize = 1 << 20;
@@ -48,19 +48,6 @@ fn operations_are_counted_before_they_are_decoded() {
         assert!(response.text().contains(expected), "{path}: {}", response.text());
     }
     victim.has_stood_it(before, 32);
-}
-
-/// Starts the only member with a memory limit of 256 MiB in the files that it reads. The kernel does
-/// not enforce that limit, so the test compares the peak with it.
-fn start_limited(cluster: &Cluster) -> Process {
-    let script = "mount -t tmpfs none /sys/fs/cgroup; cd /sys/fs/cgroup; mkdir memory; \
-                  echo 268435456 | tee memory.max > memory/memory.limit_in_bytes; exec \"$@\"";
-    let member = cluster.members[0].command();
-    let mut command = Command::new("unshare");
-    command.args(["-rm", "sh", "-ec", script, "sh"]);
-    let process = Process::start(command.arg(member.get_program()).args(member.get_args()));
-    until("the member serves", || cluster.members[0].is_healthy());
-    process
 }
 
 fn peak_bytes(process: &Process) -> usize {

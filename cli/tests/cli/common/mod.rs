@@ -11,6 +11,7 @@ mod cluster;
 pub(crate) mod grpc;
 pub(crate) mod load;
 mod log;
+pub(crate) mod memory_limit;
 mod process;
 pub(crate) mod relay;
 pub(crate) mod shell;
