@@ -12,7 +12,7 @@ use super::blocks::Conflict;
 use crate::budget::Budget;
 use crate::containers::Impossible;
 use crate::describe::sentence;
-use crate::history::{Call, History, ModelKind, Reply, Value};
+use crate::history::{Call, Datum, History, ModelKind, Reply, Value};
 use crate::verdict::{Edge, Evidence, Why};
 
 /// Evidence with up to this many operations is searched, to see whether it shows the violation by
@@ -34,8 +34,8 @@ pub(super) fn of_contradiction(history: &History, part: &[u32], found: Impossibl
     if history.model == ModelKind::Register {
         add_writers_transitively(history, part, &mut operations);
     }
-    let has_writers = history.model != ModelKind::KeyValue
-        || add_fragment_writers(history, part, &mut operations);
+    let has_writers =
+        history.model != ModelKind::KeyValue || complete_texts(history, part, &mut operations);
     // An algorithm knows which operations take part in a contradiction, but not which of them is
     // wrong, so its sentence may blame a correct read. For registers and sets only a known pattern
     // may name the wrong operation. None fits here, so the sentence merely lists the operations.
@@ -81,6 +81,37 @@ fn add_writers(history: &History, part: &[u32], operations: &mut Vec<u32>) {
     }
     operations.sort_unstable();
     operations.dedup();
+}
+
+/// Adds what the evidence about puts and appends needs to stand alone: the writes of the cited texts,
+/// and if those do not suffice, the gets that show the order of the cited writes. Returns `false` if
+/// the writes are too many to cite.
+fn complete_texts(history: &History, part: &[u32], operations: &mut Vec<u32>) -> bool {
+    if !add_fragment_writers(history, part, operations) {
+        return false;
+    }
+    if is_violation_alone(history, operations) {
+        return true;
+    }
+    let at = |i: u32| &history.operations[i as usize];
+    let shortest_get = |&write: &u32| {
+        let (Call::Write(value) | Call::Append(value)) = at(write).call else { return None };
+        let fragment = history.value(value).to_string();
+        let texts = part.iter().filter_map(|&i| Some((history.value(at(i).value_read()?), i)));
+        let gets = texts.filter_map(|(text, i)| match text {
+            Datum::Text(text) if text.contains(&fragment) => Some((text.len(), i)),
+            _ => None,
+        });
+        gets.min().map(|(_, get)| get)
+    };
+    let mut with_gets: Vec<u32> = operations.iter().filter_map(shortest_get).collect();
+    with_gets.extend(operations.iter());
+    if add_fragment_writers(history, part, &mut with_gets)
+        && is_violation_alone(history, &with_gets)
+    {
+        *operations = with_gets;
+    }
+    true
 }
 
 /// Adds the puts and appends whose texts the gets among `operations` show. Without them, any get

@@ -155,8 +155,11 @@ fn a_watch_may_be_the_first_line() {
     assert_eq!(decided(&[WATCH, &operation(0, 1, PUT, AT_2)], "reliable"), Some(true));
 }
 
+/// An event cannot precede its write, and events alone do not show that a stream is complete.
 #[test]
-fn the_limits_of_the_checks_of_watches_and_leases_are_named() {
-    assert!(warnings(&[&operation(5, 6, PUT, AT_2), WATCH]).contains("arrival times"));
-    assert!(warnings(&[&operation(0, 1, GRANT, AT_2)]).contains("only reads show"));
+fn events_are_compared_with_requests() {
+    assert_eq!(decided(&[&operation(0, 6, PUT, AT_2), WATCH], "linearizable"), Some(true));
+    assert_eq!(decided(&[&operation(5, 6, PUT, AT_2), WATCH], "linearizable"), Some(false));
+    assert!(warnings(&[WATCH]).contains("no request is recorded"));
+    assert_eq!((decided(&[WATCH], "ordered"), decided(&[WATCH], "reliable")), (Some(true), None));
 }

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 /// The top-level modules. Each may import only from those before it.
 const ORDER: [&str; 36] = [
     "names",
-    "sort",
     "interned",
     "model_kind",
     "workload",
     "etcd",
     "history",
+    "sort",
     "budget",
     "property",
     "verdict",
