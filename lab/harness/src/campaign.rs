@@ -253,7 +253,7 @@ fn check_available(kind: FaultKind, aim: &Aim, subject: &dyn Subject) -> anyhow:
         bail!(
             "the fault `{}` is not available in this test: {reason}; use {}",
             kind.name(),
-            FaultKind::list(supported)
+            FaultKind::list(&subject.available_fault_kinds())
         );
     }
     Ok(())
