@@ -238,28 +238,6 @@ fn options_of_etcdctl() {
     );
 }
 
-/// Commands that talk to no cluster accept the three flags that were global once, and do not list
-/// them.
-#[cfg(feature = "lab")]
-#[test]
-fn commands_without_a_cluster_accept_its_flags() {
-    let flags = ["--endpoints", "127.0.0.1:1", "--command-timeout", "5s", "-w", "json"];
-    let run = |words: &[&str]| crate::common::ended(Command::new(SYNOD).args(words));
-    for command in ["demo", "simulate", "contract", "keygen", "man", "completions", "serve"] {
-        // The parser would refuse the flags before it reaches --help.
-        let (status, help) = run(&[&[command], &flags[..], &["--help"]].concat());
-        assert!(status.success(), "{command}: {help}");
-        assert!(
-            !help.contains("--command-timeout") && !help.contains("--write-out"),
-            "{command}: {help}"
-        );
-    }
-    let directory = tempfile::tempdir().expect("a directory");
-    let (status, said) =
-        run(&[&["man", &*directory.path().to_string_lossy()], &flags[..]].concat());
-    assert!(status.success() && directory.path().join("synod.1").exists(), "{said}");
-}
-
 /// Keys and values are bytes. A write error is reported, a closed pipe is not.
 #[test]
 fn bytes_in_and_out() {

@@ -35,7 +35,7 @@ fn an_output_replaces_only_its_own_kind() {
         assert!(!is_success && said.contains("name another file"), "{command}: {said}");
         assert_eq!(fs::read_to_string(&history).expect("read"), HISTORY);
         for _ in 0..2 {
-            let (is_success, said) = run(&path(&format!("output-{number}")));
+            let (is_success, said) = run(&path(&format!("output-{number}.md")));
             assert!(is_success, "{command}: {said}");
         }
     }

@@ -147,7 +147,9 @@ fn an_encrypted_backup_stays_encrypted() {
     cluster.members[0].kill();
     let bucket = directory.path().join("my bucket");
     fs::remove_dir_all(&bucket).expect("emptied");
-    cluster.members[0].start_with("--backup-key-file=");
+    cluster.members[0]
+        .configure(|launch| launch.flags.retain(|flag| !flag.starts_with("--backup-key-file")));
+    cluster.members[0].start();
     await_status(&cluster, "has no --backup-key-file");
     restart(&cluster, &format!("--backup-url={url}-plain"));
     put_and_await(&cluster, 0);
