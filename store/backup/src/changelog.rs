@@ -249,6 +249,11 @@ impl Changelog {
                     let watch = is_wanted.then(|| open_watch(&mut store, &keys));
                     self.apply(&mut store, &object, batch.end.index, recorded)?;
                     let Some(stream) = watch else { continue };
+                    // A recovery's skip changes no key, and its compaction has ended the watch.
+                    if store.revision().unsigned_abs() != next {
+                        store.hub().close_stream(stream);
+                        continue;
+                    }
                     let events = close_watch(&mut store, stream)?;
                     if !events.is_empty() {
                         on(Commit::of(store.revision().unsigned_abs(), &batch, recorded), &events);

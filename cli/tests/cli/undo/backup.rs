@@ -33,6 +33,27 @@ fn json_lines(output: &str) -> Vec<Value> {
     output.lines().map(|line| serde_json::from_str(line).expect(line)).collect()
 }
 
+/// A forced start skips revisions, and the backup still has the mistake from before it.
+#[test]
+fn a_mistake_is_undone_after_a_forced_start() {
+    let (_directory, url) = bucket();
+    let cluster = &Cluster::start(1, &["--backup-url", &url]);
+    let member = &cluster.members[0];
+    run(cluster, "put /a/1 saved");
+    run(cluster, "del /a/1");
+    member.kill();
+    member.add_flags(["--force-new-cluster"]);
+    cluster.revive(0);
+    let revision = member.client().put("/a/2", "later").expect("put");
+    await_upload(cluster, revision);
+
+    let listed = run(cluster, &format!("history /a/ --prefix --backup {url}"));
+    let revisions = Vec::from_iter(listed.lines().filter_map(|line| line.split(' ').next()));
+    assert_eq!(revisions, ["2", "3", &revision.to_string()], "{listed}");
+    run(cluster, &format!("undo 3 --backup {url}"));
+    assert_eq!(member.client().read("/a/1").expect("read"), Some(base64("saved")));
+}
+
 /// An encrypted backup names the user and the time. After a compaction it gives the same list, and
 /// the former values for an undo that still skips every later change.
 #[test]

@@ -120,7 +120,7 @@ pub(crate) async fn run(connection: &Connection, history: &History) -> Result<Ex
     let spans: Vec<_> =
         gaps.iter().map(|gap| format!("{} to {}", gap.start(), gap.end())).collect();
     let remedy = match changelog {
-        Some(_) => "the backup does not have them",
+        Some(_) => "this cluster's own backup does not have them",
         None => "add --backup URL to read them from a backup",
     };
     let message = format!("revisions {} are compacted; {remedy}", spans.join(", "));
