@@ -417,8 +417,12 @@ impl Batch<'_> {
         }
         if let Some(page) = &self.args.html {
             let page = numbered(page, self.checked);
-            synod_output::write(&page, synod_output::Kind::Page, html::page(history, &checked.report, &budget))
-                .with_context(|| format!("cannot write {}", page.display()))?;
+            synod_output::write(
+                &page,
+                synod_output::Kind::Page,
+                html::page(history, &checked.report, &budget),
+            )
+            .with_context(|| format!("cannot write {}", page.display()))?;
         }
         Ok(())
     }

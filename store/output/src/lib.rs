@@ -33,6 +33,8 @@ pub enum Kind {
     History,
     /// The events of a simulated run, as text.
     Trace,
+    /// A member's log, to which it appends.
+    Log,
 }
 
 impl Kind {
@@ -46,6 +48,7 @@ impl Kind {
             Kind::JUnit => "a JUnit report",
             Kind::History => "a history of Synod",
             Kind::Trace => "a trace",
+            Kind::Log => "a log",
         }
     }
 
@@ -63,6 +66,8 @@ impl Kind {
             Kind::Results => first_line == "{" && !head.contains("\"synod\": \"history\""),
             Kind::JUnit => first_line.starts_with("<?xml") && head.contains("<testsuite"),
             Kind::History => first_line.contains("\"synod\":\"history\""),
+            // Other programs may write any text to a log, so only a snapshot is certainly none.
+            Kind::Log => head.starts_with('{') || !Kind::Snapshot.describes(path, head, length),
             Kind::Trace => {
                 let time = first_line.split(' ').next().unwrap_or_default();
                 let has_nanoseconds = time.split_once('.').is_some_and(|(_, rest)| rest.len() == 9);
@@ -94,7 +99,12 @@ pub fn check(path: &Path, kind: Kind, inputs: &[&Path]) -> io::Result<()> {
         return refuse("the file is an input of this command; name another file".to_owned());
     }
     let mut head = Vec::new();
-    File::open(path)?.take(HEAD_BYTES).read_to_end(&mut head)?;
+    let file = match File::open(path) {
+        // A log may be writable without being readable.
+        Err(_) if kind == Kind::Log => return Ok(()),
+        opened => opened?,
+    };
+    file.take(HEAD_BYTES).read_to_end(&mut head)?;
     if head.is_empty() || kind.describes(path, &String::from_utf8_lossy(&head), found.len()) {
         return Ok(());
     }
@@ -116,6 +126,15 @@ pub fn write(path: &Path, kind: Kind, content: impl AsRef<[u8]>) -> io::Result<(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_log_is_not_appended_to_a_snapshot() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        for (content, is_log) in [("a line\n".repeat(9), true), ("\0".repeat(544), false)] {
+            fs::write(file.path(), content).expect("written");
+            assert_eq!(check(file.path(), Kind::Log, &[]).is_ok(), is_log);
+        }
+    }
 
     /// Each kind replaces its own files and empty files, and no other.
     #[test]

@@ -31,6 +31,7 @@ impl LogFile {
     /// # Errors
     /// If the file cannot be opened or created.
     pub(crate) fn open(path: &Path, rotation: Option<Rotation>) -> io::Result<LogFile> {
+        synod_output::check(path, synod_output::Kind::Log, &[])?;
         let file = OpenOptions::new().append(true).create(true).open(path)?;
         let length = file.metadata()?.len();
         Ok(LogFile { path: path.to_owned(), file, length, rotation })

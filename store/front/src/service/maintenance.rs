@@ -296,7 +296,8 @@ impl Service {
                  use `synod snapshot save --consistency=s`",
                 status.message
             );
-            Status::new(status.code, why)
+            // etcdctl would repeat the call for ever after `Unavailable`.
+            Status::new(Code::FailedPrecondition, why)
         })?;
         let Image { bytes, mut pieces } = self.backend.snapshot().await.map_err(Status::from)?;
         AuditLine::new("snapshot download started").by_client(&metadata.origin).log();

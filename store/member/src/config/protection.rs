@@ -42,12 +42,13 @@ const PROTECTING: [&str; 24] = [
 ];
 
 /// Other names that people give those flags. etcd had the first two until 3.3.
-const ALIASES: [(&str, &str); 7] = [
+const ALIASES: [(&str, &str); 8] = [
     ("ca-file", "trusted-ca-file"),
     ("peer-ca-file", "peer-trusted-ca-file"),
     ("crl-file", "client-crl-file"),
     ("peer-cert-auth", "peer-client-cert-auth"),
     ("root-pass", "root-password"),
+    ("root-pwd", "root-password"),
     ("backup-encryption-key-file", "backup-key-file"),
     ("backup-encryption", "backup-key-file"),
 ];
