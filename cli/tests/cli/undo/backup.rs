@@ -227,7 +227,10 @@ fn a_backup_that_began_late_has_only_its_own_revisions() {
     let lines: Vec<_> = listed.lines().collect();
     assert!(lines[0].ends_with("updated /k/1 = \"c\", was \"b\""), "{listed}");
     assert!(lines[1].ends_with("created /k/2 = \"d\""), "{listed}");
-    let gap = format!("revisions 2 to {} are compacted; the backup does not have them", first - 1);
+    let gap = format!(
+        "revisions 2 to {} are compacted; this cluster's own backup does not have them",
+        first - 1
+    );
     assert!(lines[2].ends_with(&gap), "{listed}");
     fails(restored, &format!("undo 3 --backup {url}"), "the backup does not have all of them");
     run(restored, &format!("undo {first} --backup {url}"));
