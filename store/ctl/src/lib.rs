@@ -97,7 +97,7 @@ pub enum Command {
     Txn(WithFlags<txn::Txn, Caller>),
     /// Watch a key, or a range of keys
     Watch(WithFlags<watch::Watch, MemberChoice>),
-    /// List the changes of a key, or of a range of keys; with a backup also their times and users
+    /// List the changes of a key or a range; with a backup also their times and users
     History(history::list::History),
     /// Put back what one revision changed, without overwriting later changes
     Undo(history::undo::Undo),

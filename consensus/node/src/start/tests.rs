@@ -315,7 +315,12 @@ fn is_safe(step: &Step, directory: &str, request: &Request, answers: [&str; 2]) 
             is_new_request && request.can_continue_alone && !cluster_runs && !hears(&["silent"])
         }
         Step::Restore(_) if request.restore != Restore::File => directory == "empty" && all_agree,
-        Step::Create | Step::Restore(_) | Step::CheckBackup => {
+        // The backup is checked only as the last step before a cluster is created or restored.
+        Step::CheckBackup => [Step::Create, Step::Restore(RestoredState::OwnChoice)]
+            .iter()
+            .filter(|step| **step == Step::Create || request.restore != Restore::No)
+            .any(|step| is_safe(step, directory, request, answers)),
+        Step::Create | Step::Restore(_) => {
             let is_founder = !matches!(request.entry, Entry::Join | Entry::Apply);
             if request.replaces_itself {
                 return is_founder && directory == "empty" && all_agree;

@@ -23,13 +23,8 @@ const DEFAULT_CLUSTER: &str = "default=http://localhost:2380";
 /// If the file is unreadable or not YAML, or if a flag refuses its value.
 pub(super) fn read(path: &str) -> Result<Values, ConfigError> {
     let wrong = |what: String| ConfigError::new(format!("--config-file={path}: {what}"));
-    let text = read_text(path).map_err(wrong)?;
+    let text = synod_text::read(path, BYTES_MAX).map_err(|error| wrong(error.to_string()))?;
     parse(&text).map_err(|error| wrong(error.to_string()))
-}
-
-/// Reads a text file that a flag names.
-pub(super) fn read_text(path: &str) -> Result<String, String> {
-    synod_text::read(path, BYTES_MAX).map_err(|error| error.to_string())
 }
 
 fn parse(text: &str) -> Result<Values, ConfigError> {

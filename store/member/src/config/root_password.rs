@@ -7,13 +7,15 @@ use synod_front::auth::PASSWORD_BYTES_MAX;
 use synod_front::contract::{Cell, Contract};
 use synod_front::flag_values::ConfigError;
 
+use super::flags;
 use super::values::Values;
-use super::{file, flags};
 
 /// The flag whose value is the password.
 const TEXT_FLAG: &str = "root-password";
 /// The flag that names a file with the password.
 const FILE_FLAG: &str = "root-password-file";
+/// Bytes of that file; a larger one is refused.
+const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The flags that give a root password.
 pub(super) const FLAGS: [&str; 2] = [TEXT_FLAG, FILE_FLAG];
 
@@ -42,7 +44,8 @@ impl RootPassword {
             [true, false] => (TEXT_FLAG, Ok(values.get(TEXT_FLAG).to_owned())),
             [false, true] => {
                 let path = values.get(FILE_FLAG);
-                (FILE_FLAG, file::read_text(path).map_err(|why| format!("'{path}': {why}")))
+                let text = synod_text::read(path, FILE_BYTES_MAX);
+                (FILE_FLAG, text.map_err(|why| format!("'{path}': {why}")))
             }
             [true, true] => (TEXT_FLAG, Err(format!("--{FILE_FLAG} is set too; remove one"))),
         };
