@@ -241,9 +241,30 @@ impl<'a> LineBuffer<'a> {
                 _ => name == "error",
             });
         }
+        if object.get_some("type").is_none() {
+            self.doubt_implied_status(object, &common);
+        }
         match request {
             Some(request) => self.add_etcd_operation(common, request, object.get_some("reply")),
             None => self.add_pending_operation(common, object, text),
+        }
+    }
+
+    /// Withholds verdicts if other fields contradict the outcome that `end` alone implies.
+    fn doubt_implied_status(&mut self, object: &Form<'_>, common: &CommonFields) {
+        let has = |name| object.get_some(name).is_some();
+        if common.status == Status::Info {
+            let is_read = parse_function(object, self.mapping).is_ok_and(Function::is_read);
+            if has("reply") || has("result") || (is_read && has("value")) {
+                let message = "an operation has a result but no \"end\", so it was not compared";
+                self.builder.doubt(Withholds::Passes, common.line, message);
+            }
+        } else if ["ok", "success"]
+            .iter()
+            .any(|name| object.get(name).and_then(Form::bool) == Some(false))
+        {
+            let message = "an operation did not succeed, but has no \"type\": \"fail\" or \"info\"";
+            self.builder.doubt(Withholds::AllVerdicts, common.line, message);
         }
     }
 
@@ -391,8 +412,15 @@ impl<'a> LineBuffer<'a> {
         // In this format, the key has a field of its own.
         let mut interpretation = Interpretation::new(self.survey, model, Keys::One);
         let mut unanswered_drains = Vec::new();
+        // In other models, an operation without a key may cover all keys.
+        let has_keys = matches!(interpretation.model, ModelKind::Register | ModelKind::KeyValue)
+            && self.pending.iter_mut().any(|operation| operation.key.is_some());
         for operation in self.pending.into_items() {
             let CommonFields { process, invoked, line, .. } = operation.common;
+            if has_keys && operation.key.is_none() && operation.common.status != Status::Fail {
+                let message = "an operation has no \"key\", but others have one";
+                self.builder.doubt(Withholds::AllVerdicts, line, message);
+            }
             // A drain takes all elements of a queue. If it got no reply, only the whole history
             // shows how many it may have taken, so `drains` expands it at the end.
             if operation.function == Function::Drain && operation.common.status == Status::Info {

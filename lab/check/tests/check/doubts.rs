@@ -217,3 +217,22 @@ fn the_appends_of_a_wrong_text_are_cited() {
         assert_eq!((&found.operations[..], found.sufficient), (&[0, 1, 2][..], true), "{text}");
     }
 }
+
+#[test]
+fn a_line_that_lacks_its_end_key_or_type_is_not_guessed() {
+    let write = r#"{"process":0,"f":"write","key":"k","value":1,"start":0,"end":1}"#;
+    for (fields, expected) in [
+        (r#""f":"read","key":"k","value":1,"end":3"#, Some(true)),
+        (r#""f":"read","key":"k","value":null"#, Some(true)),
+        (r#""f":"read","key":"k","value":7,"type":"info""#, Some(true)),
+        (r#""f":"write","key":"k","value":2,"end":3,"ok":true"#, Some(true)),
+        (r#""f":"read","key":"k","value":7"#, None),
+        (r#""f":"read","key":"k","value":7,"duration":1"#, None),
+        (r#""f":"cas","key":"k","value":[7,8],"result":true"#, None),
+        (r#""f":"read","value":null,"end":3"#, None),
+        (r#""f":"write","key":"k","value":2,"end":3,"ok":false"#, None),
+    ] {
+        let text = format!("{write}\n{{\"process\":1,\"start\":2,{fields}}}\n");
+        assert_eq!(linearizable(&text), expected, "{fields}");
+    }
+}
