@@ -48,7 +48,7 @@ pub struct Options {
     /// Require client certificates from these CAs
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     trusted_ca_file: Option<PathBuf>,
-    /// Origins of the web pages that may call the proxy, such as https://app.example
+    /// Origins of the web pages that may call the proxy, such as `https://app.example`
     #[arg(long, value_delimiter = ',', value_name = "ORIGIN")]
     cors: Vec<String>,
     /// Seconds without agreement after which a request is sent to the next member, too
