@@ -85,7 +85,7 @@ impl Connector for Dialler {
         };
         *slot = Slot::InUse;
         let buffers = LazyBuffers::new(BUFFER_BYTES, BUFFER_BYTES);
-        Ok(Some(Connection { stream, buffers, slot: self.slot.clone() }))
+        Ok(Some(Connection { stream, buffers, unsent: Vec::new(), slot: self.slot.clone() }))
     }
 }
 
@@ -94,6 +94,9 @@ impl Connector for Dialler {
 pub(super) struct Connection {
     stream: Box<dyn Stream>,
     buffers: LazyBuffers,
+    /// A request is sent in one write. A server that refuses a head before its body has arrived may
+    /// close the connection, and the outcome of a test would then depend on timing.
+    unsent: Vec<u8>,
     slot: Arc<Mutex<Slot>>,
 }
 
@@ -103,11 +106,15 @@ impl Transport for Connection {
     }
 
     fn transmit_output(&mut self, amount: usize, _: NextTimeout) -> Result<(), ureq::Error> {
-        self.stream.write_all(&self.buffers.output()[..amount])?;
-        Ok(self.stream.flush()?)
+        self.unsent.extend_from_slice(&self.buffers.output()[..amount]);
+        Ok(())
     }
 
     fn await_input(&mut self, _: NextTimeout) -> Result<bool, ureq::Error> {
+        if !self.unsent.is_empty() {
+            self.stream.write_all(&std::mem::take(&mut self.unsent))?;
+            self.stream.flush()?;
+        }
         let amount = loop {
             match self.stream.read(self.buffers.input_append_buf()) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
