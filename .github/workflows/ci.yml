@@ -18,25 +18,24 @@ jobs:
       image: rust:1.100-bookworm
       options: --init --privileged --shm-size 1g --sysctl net.ipv6.conf.all.disable_ipv6=0
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-go@v7
         with:
           go-version-file: bench/go.mod
           cache: false
-      - uses: actions/setup-python@v5
-        with:
-          python-version-file: .python-version
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - uses: taiki-e/install-action@v2
         with:
           tool: cargo-deny
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      # Debian's compiler is too old for the tests' C23.
-      - run: micromamba create -y -q -p /opt/gcc -c conda-forge gcc=16 && echo /opt/gcc/bin >>"$GITHUB_PATH"
+      # Debian's compiler is too old for the tests' C23, and the runner's Python needs a newer C library than Debian's.
+      - run: |
+          micromamba create -y -q -p /opt/languages -c conda-forge gcc=16 "python=$(cat .python-version)"
+          echo /opt/languages/bin >>"$GITHUB_PATH"
       # The checkout belongs to another user than the container's.
       - run: git config --global --add safe.directory "$PWD"
       - uses: Swatinem/rust-cache@v2

@@ -20,11 +20,11 @@ jobs:
     env:
       SYNOD_NO_SKIP: "1"
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: apt-get update -qq && apt-get install -y -qq --no-install-recommends chromium
       - run: cargo test --locked --workspace --test cli play::the_static -- --ignored --nocapture
       - run: lab/play/site target/debug/synod target/site
-      - uses: actions/upload-pages-artifact@v3
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: target/site
 
@@ -39,4 +39,4 @@ jobs:
       url: ${{ steps.deployment.outputs.page_url }}
     steps:
       - id: deployment
-        uses: actions/deploy-pages@v4
+        uses: actions/deploy-pages@v5

@@ -25,7 +25,7 @@ jobs:
       SYNOD_ETCD: ${{ vars.SYNOD_ETCD }}
       SYNOD_NATS: ${{ vars.SYNOD_NATS }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The upgrades build earlier commits.
           fetch-depth: 0
@@ -33,7 +33,7 @@ jobs:
           read -ra parts <<<"$PARTS"
           python3 -m tools.prove "${parts[@]}"
       - if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: evidence
           path: |

@@ -29,7 +29,7 @@ jobs:
       version: ${{ steps.names.outputs.version }}
       image: ${{ steps.names.outputs.image }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - id: names
         run: |
           echo "version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)" >>"$GITHUB_OUTPUT"
@@ -62,8 +62,8 @@ jobs:
     env:
       VERSION: ${{ needs.plan.outputs.version }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/checkout@v7
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - name: Install the tools of the packages' tests
@@ -82,7 +82,7 @@ jobs:
           mkdir files
           cp "target/release-$VERSION"/*.{tar.gz,deb} files
           cp "target/release-$VERSION"/*-images.tar "files/synod-$VERSION-$(uname -m)-images.tar"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: part-${{ matrix.runner }}
           path: files
@@ -90,9 +90,11 @@ jobs:
   macos:
     needs: plan
     runs-on: macos-15
+    # If it fails, the release has no archive for macOS.
+    continue-on-error: true
     timeout-minutes: 150
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: rustup toolchain install "$RUST" --profile minimal && rustup default "$RUST"
       - run: cargo build --locked --profile dist --package synod-cli
       - name: Run the README's transcript with a terminal's limit of open files
@@ -102,7 +104,7 @@ jobs:
         run: |
           (cd files && shasum -a 256 synod* >SHA256SUMS)
           SYNOD_RELEASE_URL="file://$PWD/files" packages/install.sh
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: part-macos
           path: files/*.tar.gz
@@ -115,13 +117,13 @@ jobs:
       VERSION: ${{ needs.plan.outputs.version }}
       IMAGE: ${{ needs.plan.outputs.image }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           pattern: part-*
           merge-multiple: true
           path: files
-      - uses: azure/setup-helm@v4
+      - uses: azure/setup-helm@v5
       - run: rustup toolchain install "$RUST" --profile minimal --target wasm32-unknown-unknown && rustup default "$RUST"
       - run: packages/set-repository "$REPOSITORY_URL" --image "$IMAGE"
       - run: packages/crates --allow-dirty
@@ -137,7 +139,7 @@ jobs:
           cp packages/install.sh files
           cd files
           sha256sum install.sh synod* >SHA256SUMS
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: release
           path: files
@@ -156,12 +158,16 @@ jobs:
       VERSION: ${{ needs.plan.outputs.version }}
       IMAGE: ${{ needs.plan.outputs.image }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           name: release
           path: files
-      - uses: azure/setup-helm@v4
+      - uses: azure/setup-helm@v5
+      # This comes first, so that a repository which cannot attest pushes nothing.
+      - uses: actions/attest-build-provenance@v4
+        with:
+          subject-path: files/*
       - name: Push the images and the chart
         env:
           TOKEN: ${{ github.token }}
@@ -170,10 +176,7 @@ jobs:
           helm registry login --username "$GITHUB_ACTOR" --password-stdin "$REGISTRY" <<<"$TOKEN"
           packages/container/push "$IMAGE" "$VERSION" files/*-images.tar >images.txt
           helm push "files/synod-$VERSION.tgz" "oci://$IMAGE/charts"
-      - uses: actions/attest-build-provenance@v3
-        with:
-          subject-path: files/*
-      - uses: actions/attest-build-provenance@v3
+      - uses: actions/attest-build-provenance@v4
         with:
           subject-checksums: images.txt
       - name: Create the release
@@ -199,7 +202,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: rustup toolchain install "$RUST" --profile minimal && rustup default "$RUST"
       - run: packages/set-repository "$REPOSITORY_URL"
       - run: packages/publish-crates
