@@ -242,6 +242,8 @@ fn a_backup_that_began_late_has_only_its_own_revisions() {
 fn a_replay_crosses_leader_changes() {
     let (_directory, url) = bucket();
     let cluster = &Cluster::start(3, &["--backup-url", &url]);
+    // The backup has the times only of the revisions after its first base.
+    await_upload(cluster, 1);
     let mut last = 0;
     for round in 0..3 {
         let leader = cluster.await_leader();
