@@ -11,13 +11,13 @@ demo:
 loop protocol:
     tests/loop {{protocol}}
 
-# All tests except those of real processes.
-everyday *args:
-    tests/everyday {{args}}
-
-# The whole ordinary test suite.
+# The everyday tests: all without real processes, and a short one with them for each feature.
 test:
     cargo test --workspace
+
+# The other tests of real processes, or those whose names contain a filter.
+processes *filters:
+    cargo test --workspace --test cli -- {{filters}}
 
 # What must pass before a change lands.
 ci:

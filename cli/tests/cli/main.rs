@@ -1,5 +1,8 @@
 //! Tests of the built `synod` program, with real processes on loopback.
 //!
+//! They take a quarter of an hour, so they run only when they are named:
+//! `cargo test --workspace --test cli`.
+//!
 //! Several tests run at once on each core. So a test waits for a condition, never for a fixed time,
 //! and sets no upper bound on how long something takes. It changes nothing that the whole process
 //! shares, such as the environment or the current directory, and uses no fixed port. `common` has
@@ -35,14 +38,11 @@ mod defaults;
 mod demo;
 mod drop_in;
 mod etcdctl;
-mod family;
 #[cfg(feature = "lab")]
 mod generals;
 #[cfg(feature = "lab")]
 mod histories;
 mod levels;
-#[cfg(feature = "lab")]
-mod manual;
 mod members;
 mod migrate;
 #[cfg(not(target_os = "linux"))]
@@ -92,6 +92,8 @@ mod test_verdicts;
 mod tls;
 #[cfg(feature = "lab")]
 mod tour;
+#[cfg(feature = "lab")]
+mod tour_page;
 mod traces;
 mod transcripts;
 mod undo;

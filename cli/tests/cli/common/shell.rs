@@ -1,11 +1,11 @@
 //! A user's terminals, for the tests that type the commands of the manual.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use tempfile::{NamedTempFile, TempDir};
 
-use super::{Process, SYNOD, ended, free_ports, quiet, until};
+use super::{Process, SYNOD, ended, quiet, until};
 
 /// A user's terminals: an empty directory, `synod` on the PATH, and at most one cluster.
 pub(crate) struct Shell {
@@ -98,19 +98,6 @@ impl Shell {
         self.endpoints = after(&greeting, "export ETCDCTL_ENDPOINTS=").to_owned();
         self.server = Some(demo);
         greeting
-    }
-
-    /// Replaces the cluster by one member.
-    pub(crate) fn serve(&mut self, line: &str) {
-        let urls: Vec<String> =
-            free_ports(2).iter().map(|port| format!("http://127.0.0.1:{port}")).collect();
-        let line = format!(
-            "exec {line} --listen-client-urls {0} --advertise-client-urls {0} --listen-peer-urls {1}",
-            urls[0], urls[1]
-        );
-        self.server = Some(Process::start(self.command(&line).stderr(Stdio::null())));
-        self.endpoints.clone_from(&urls[0]);
-        self.run_until_it_prints("synod get any && echo serving", "serving");
     }
 }
 

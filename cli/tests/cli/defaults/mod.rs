@@ -3,6 +3,7 @@
 mod answers;
 mod backups;
 mod founding;
+mod mirror;
 mod outputs;
 mod revisions;
 

@@ -210,7 +210,6 @@ async fn dead_servers_are_detected() {
         assert!(matches!(call(&mut client, 1).await, Err(CallError::Lost(_))));
     }
     let mut client = open().await.expect("a connection");
-    tokio::time::pause();
     let error = call(&mut client, 1).await.expect_err("no response");
     assert_eq!(error.to_string(), "the server did not answer a keepalive ping");
 }

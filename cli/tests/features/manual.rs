@@ -2,11 +2,10 @@
 //!
 //! "Examples in the manual" in CONTRIBUTING.md describes how to write a `console` block.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use crate::common::shell::Shell;
-use crate::common::{Process, assert_recorded, ended, eventually, is_full_run};
+use crate::common::{assert_recorded, ended};
 
 /// Stands for output that varies, or that the page leaves out.
 const ELLIPSIS: &str = "...";
@@ -155,63 +154,5 @@ fn the_main_pages_show_what_their_commands_print() {
 fn the_reference_of_the_checker_shows_what_it_prints() {
     for page in ["docs/reference/checker.md", "docs/reference/explanations.md"] {
         assert!(replay_page(&root().join(page)) > 0, "{page}");
-    }
-}
-
-/// The lines of a page's `sh` blocks.
-fn commands(page: &str) -> Vec<&str> {
-    let blocks = page.split("```").filter_map(|block| block.strip_prefix("sh\n"));
-    let lines: Vec<&str> = blocks.flat_map(str::lines).collect();
-    assert!(!lines.is_empty(), "the page has commands");
-    lines
-}
-
-/// The page's commands succeed, and its table has the tour's stops in order, with the same terms
-/// and commands.
-#[test]
-fn the_tour_page_works() {
-    let page = include_str!("../../../docs/tour.md");
-    let shell = Shell::new();
-    let outputs: Vec<String> = commands(page).into_iter().map(|line| shell.run(line)).collect();
-    let mut experiments = BTreeSet::new();
-    let mut stops = String::new();
-    for row in page.lines().filter(|line| line.contains("| `synod tour ")) {
-        let cells: Vec<String> = row
-            .split(" | ")
-            .map(|cell| cell.trim_matches(['|', ' ', '`']).replace("\\|", "|"))
-            .collect();
-        let [_, chinese, _, stop, deeper] = &cells[..] else { panic!("five cells: {row}") };
-        let text = shell.run(stop);
-        assert!(
-            text.contains(chinese) && text.contains(&format!("More: {deeper}\n")),
-            "{row}\n{text}"
-        );
-        experiments.insert(deeper.clone());
-        stops += &text;
-    }
-    for command in experiments {
-        // A quick run leaves the other experiments to `tour.rs`.
-        if is_full_run()
-            || command.starts_with("synod simulate --")
-            || command.contains("synod check")
-        {
-            shell.run(&command);
-        }
-    }
-    assert_eq!(stops, outputs[0]);
-    let html = std::fs::read_to_string(shell.directory.path().join("tour.html")).expect("the page");
-    assert_eq!(html.matches("<figure>").count(), stops.matches("More: ").count());
-}
-
-/// An experiment that would take days prints its claim and its computed tables, and then its
-/// progress, also into a pipe.
-#[test]
-fn a_long_experiment_is_not_silent() {
-    let shell = Shell::new();
-    let mut nines =
-        Process::piped(&mut shell.command("exec synod experiment nines --years 100000 2>&1"));
-    assert_eq!(nines.line(), "Nines");
-    for expected in ["99.999 %", "/100000 years"] {
-        eventually(expected, || nines.line().contains(expected).then_some(()));
     }
 }
