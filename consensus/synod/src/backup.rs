@@ -17,13 +17,13 @@ use synod_core::{Index, Lineage, Members, ProtocolType, Wire};
 use synod_wal::{Disk, Identity, Log, LogOptions};
 
 use crate::BoxError;
-use crate::engine::entropy;
 use crate::running::long_file::{create_private, write_long};
 use crate::running::shared::Shared;
 use crate::running::volume::Reserve;
 use crate::state::jobs::Capture;
 use crate::state::snapshot::{ClusterPart, SnapshotHead};
 use crate::state::views::StateCopy;
+use synod_engine::entropy;
 
 const MAGIC: &[u8; 15] = b"synod-backup 1\n";
 const SUM_BYTES: u64 = 4;

@@ -211,7 +211,7 @@ fn has_files_aside(directory: &Path) -> bool {
 pub(crate) fn log_owner(directory: &Path) -> Option<synod_wal::Identity> {
     let files = fs::read_dir(directory).ok()?.flatten();
     let segments = files.filter(|file| file.file_name().to_string_lossy().starts_with("log-"));
-    crate::joining::log_owner::find(segments.map(|file| file.path()))
+    synod_engine::joining::log_owner::find(segments.map(|file| file.path()))
 }
 
 fn is_file_of_node(name: &str) -> bool {

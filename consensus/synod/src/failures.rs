@@ -5,12 +5,15 @@ use std::path::Path;
 
 use synod_replica::Halt;
 
-use crate::engine::{self, Exclusion, Stop};
 use crate::{Error, ErrorKind};
+use synod_engine::{self as engine, Exclusion, Stop};
 
 /// Says why the engine has stopped, or has not started.
 pub(crate) fn describe_stop(error: engine::Error) -> String {
     let kind = match &error {
+        engine::Error::Disk(why) if let Some(why) = why.downcast_ref() => {
+            return ErrorKind::Disk.label(crate::error::describe_log_error(why));
+        }
         engine::Error::Stop(Stop::Excluded(why)) => return with_remedy(*why),
         engine::Error::Stop(Stop::Removed) => ErrorKind::Removed,
         engine::Error::Stop(Stop::Reverted) | engine::Error::Thread(_) => ErrorKind::Retry,

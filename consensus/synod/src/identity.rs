@@ -17,14 +17,14 @@ use tokio::sync::oneshot;
 
 use crate::config::{Launch, cluster_id, founders_digest};
 use crate::directory::{self, NodeFile};
-use crate::engine::{self, ArrivalPort, entropy};
 use crate::failures::unusable;
-use crate::joining::inquiry::{Differences, Inquiry, Process, Topic};
-use crate::joining::page::{CLUSTER_PAGE, ListedMember, Page};
-use crate::joining::remote;
 use crate::refusals::{describe_obstacle, describe_refusal};
 use crate::state::origin::Origin;
 use crate::{BoxError, Config, DiskStateMachine, Error, ErrorKind, Position, peer_port};
+use synod_engine::joining::inquiry::{Differences, Inquiry, Process, Topic};
+use synod_engine::joining::page::{CLUSTER_PAGE, ListedMember, Page};
+use synod_engine::joining::remote;
+use synod_engine::{self as engine, ArrivalPort, entropy};
 
 /// Generated IDs have this many bits, so that they survive as numbers in JSON.
 const ID_BITS: u32 = 53;

@@ -51,8 +51,8 @@
 //! With the cargo feature `sim`, the module `sim` tests a state machine under simulated faults.
 //!
 //! A program that follows this documentation keeps working with later releases, or the changelog
-//! names the step to take. Stored data opens in every later release. [`protocol`] and [`engine`] are
-//! lower layers, which may change with any minor version.
+//! names the step to take. Stored data opens in every later release. [`protocol`] is a lower
+//! layer, which may change with any minor version.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may block"))]
@@ -62,7 +62,6 @@ mod config;
 mod directory;
 mod disk_machine;
 mod encoding;
-pub mod engine;
 mod error;
 mod error_sources;
 mod failures;
@@ -70,8 +69,6 @@ mod failures;
 #[cfg(all(doc, not(doctest)))]
 pub mod guide;
 mod identity;
-#[doc(hidden)]
-pub mod joining;
 mod machine;
 mod node;
 mod peer_port;

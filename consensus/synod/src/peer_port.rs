@@ -8,9 +8,9 @@ use std::time::Duration;
 use synod_net::{Address, Identity, Listener, PeerListener, PeerSecurity, connect};
 use tokio::net::TcpListener;
 
-use crate::engine::{ArrivalPort, entropy};
-use crate::joining::question::{Outcome, QUESTION_STEP_MAX, RETRY, fetch};
 use crate::{Config, Error, ErrorKind};
+use synod_engine::joining::question::{Outcome, QUESTION_STEP_MAX, RETRY, fetch};
+use synod_engine::{ArrivalPort, entropy};
 
 /// How long the only founder of a cluster tries to reach itself through the application's
 /// transport. Its start then fails.

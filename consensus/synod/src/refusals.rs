@@ -4,8 +4,8 @@ use synod_core::ProtocolType;
 use synod_node::start::{Obstacle, Refusal};
 
 use crate::failures::data_lost;
-use crate::joining::survey::Survey;
 use crate::{Config, Error, ErrorKind};
+use synod_engine::joining::survey::Survey;
 
 /// Says why the node waits.
 pub(crate) fn describe_obstacle(obstacle: Obstacle, survey: &Survey) -> String {

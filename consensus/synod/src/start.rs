@@ -1,7 +1,7 @@
 //! Opens the data directory and the peer port of a node, and starts its engine.
 //!
 //! [`identity`](crate::identity) has decided how the node starts. The steps that the store's member
-//! needs too are in `engine/startup.rs`.
+//! needs too are in the crate `synod-engine`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,9 +15,6 @@ use synod_wal::{Log, RealDisk};
 use crate::config::{cluster_id, founders_digest};
 use crate::directory::NodeFile;
 use crate::disk_machine::Storage;
-use crate::engine::{
-    self, Directory, DirectoryError, DirectoryState, OpenedDirectory, Parts, Settings,
-};
 use crate::failures::{data_lost, describe_stop, unusable, with_remedy};
 use crate::running::peer_pages::PeerPages;
 use crate::running::service::Library;
@@ -27,6 +24,9 @@ use crate::state::applier::missing_files;
 use crate::state::origin::Origin;
 use crate::state::replicated::Replicated;
 use crate::{Error, ErrorKind, Position, backup, identity, peer_port};
+use synod_engine::{
+    self as engine, Directory, DirectoryError, DirectoryState, OpenedDirectory, Parts, Settings,
+};
 
 /// Applying that blocks the node for longer is logged.
 const SLOW_APPLY: Duration = Duration::from_millis(100);

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use synod::engine::{self, Exclusion, Stop};
+use synod_engine::{self as engine, Exclusion, Stop};
 use synod_replica::Halt;
 
 /// An error of the data directory.
@@ -145,7 +145,7 @@ impl From<engine::Error> for MemberError {
             engine::Error::Stop(Stop::Halted(halt)) => halt.into(),
             engine::Error::Stop(Stop::Excluded(why)) => MemberError::Excluded(why),
             engine::Error::Stop(stop) => MemberError::Stopped(stop),
-            engine::Error::Disk(why) => MemberError::Disk(why),
+            engine::Error::Disk(why) => MemberError::Disk(why.to_string()),
             engine::Error::Record { number, error } => MemberError::Record { number, error },
             engine::Error::Thread(error) => MemberError::Start(error),
         }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use synod::engine::first_command_number;
 use synod_core::NodeId;
+use synod_engine::first_command_number;
 use synod_front::flag_values::Address;
 
 use crate::config::{InitialCluster, Settings};

@@ -27,7 +27,7 @@
 //! | `replace` | admitting a process without data, and scaling |
 //! | `second_cluster` | a second cluster that no peer's call reveals |
 //! | `pacing` | when watchers are woken |
-//! | `node` | the store as a service of [`synod::engine`], which has the event loop, the disk threads and the peers |
+//! | `node` | the store as a service of [`synod_engine`], which has the event loop, the disk threads and the peers |
 //! | [`recover`], [`restore`] | recovery of a lost cluster's data, and a new cluster from a snapshot |
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may block"))]

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use synod::engine::{self, Detection, OpenedDirectory, Parts};
 use synod_core::{AnyOptions, AnyRecord, Config, Recovered};
+use synod_engine::{self as engine, Detection, OpenedDirectory, Parts};
 use synod_front::backend::{self, Backend, MemberInfo};
 use synod_front::flag_values::Address;
 use synod_front::http::{Front, Scope};

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use synod::engine::{self, Directory, DirectoryError, DirectoryState, OpenedDirectory};
 use synod_core::{AnyOptions, Config, Members, Time};
+use synod_engine::{self as engine, Directory, DirectoryError, DirectoryState, OpenedDirectory};
 use synod_kv::linked;
 use synod_kv::values::{Files, Options};
 use synod_node::{Exclusion, ForcedRecovery, RunError};

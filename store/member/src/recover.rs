@@ -10,11 +10,11 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use synod::engine::{AppliedFile, recovered};
 use synod_core::{
     AnyOptions, AnyRecord, CommandId, Config, Index, Lsn, Machine, Members, NodeId, Order,
     ProtocolType, ReadId, Recovered, Refusal, SnapshotRef, Time,
 };
+use synod_engine::{AppliedFile, recovered};
 use synod_etcd_files::image;
 use synod_kv::Store;
 use synod_kv::op::Reply;

@@ -3,8 +3,8 @@
 use synod_core::NodeId;
 
 use super::handle::Node;
-use crate::engine::{Edit, Guard, MemberChange};
 use crate::{DiskStateMachine, Error};
+use synod_engine::{Edit, Guard, MemberChange};
 
 impl<S: DiskStateMachine> Node<S> {
     /// Adds a node with a new ID at `host:port`, without a vote. Start it with

@@ -9,9 +9,9 @@ use std::io::{self, Read};
 
 use crate::disk_machine::Storage;
 use crate::encoding::preview;
-use crate::engine::entropy;
 use crate::state::version::Version;
 use crate::{BoxError, DiskStateMachine};
+use synod_engine::entropy;
 
 /// The bytes of the executable that are hashed. Its beginning contains the linker's build ID, a
 /// digest of the whole program.

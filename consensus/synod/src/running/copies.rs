@@ -18,8 +18,8 @@ use synod_core::{Index, SnapshotRef, SnapshotSource};
 use super::long_file::{create_private, free_in_steps, write_long};
 use super::shared::Shared;
 use super::volume::Reserve;
-use crate::engine::entropy;
 use crate::state::views::StateCopy;
+use synod_engine::entropy;
 
 /// The bytes that a view's thread passes to the transfer at once.
 const BLOCK_BYTES: usize = 256 << 10;

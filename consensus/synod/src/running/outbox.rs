@@ -4,10 +4,10 @@
 use bytes::Bytes;
 use synod_core::Time;
 
-use crate::engine::PAYLOAD_BYTES_MAX;
 use crate::state::payload::{Commands, GroupBuilder};
 use crate::state::replies::{Replies, Ticket};
 use crate::{Error, RequestId};
+use synod_engine::PAYLOAD_BYTES_MAX;
 
 /// Commands in one group of a library node; their replies arrive together.
 const GROUP_COMMANDS_MAX: u32 = 256;

@@ -9,10 +9,10 @@ use synod_net::{Address, Identity, MEMBERSHIP_PATH};
 use synod_node::{MemberReply, MemberRequest};
 
 use super::shared::Shared;
-use crate::engine::Pages;
-use crate::joining::admission;
-use crate::joining::page::{CLUSTER_PAGE, ListedMember, Page};
-use crate::joining::remote::{self, RequestError, STARTED_PAGE};
+use synod_engine::Pages;
+use synod_engine::joining::admission;
+use synod_engine::joining::page::{CLUSTER_PAGE, ListedMember, Page};
+use synod_engine::joining::remote::{self, RequestError, STARTED_PAGE};
 
 pub(crate) struct PeerPages {
     pub(crate) shared: Arc<Shared>,

@@ -15,9 +15,9 @@ use super::application::Application;
 use super::message::{Message, Readings};
 use super::outbox::Proposal;
 use super::shared::Shared;
-use crate::engine::entropy;
 use crate::state::payload::Commands;
 use crate::state::version::Version;
+use synod_engine::entropy;
 
 /// The interval at which an unanswered question is repeated.
 const INTERVAL: Duration = Duration::from_millis(100);

@@ -20,12 +20,12 @@ use super::previews::Previews;
 use super::shared::Shared;
 use crate::Error;
 use crate::directory::NodeFile;
-use crate::engine::{self, Failure, KnownPeers, NodeStatus, Service};
 use crate::state::congestion::Congestion;
 use crate::state::jobs::Job;
 use crate::state::payload::{Commands, GroupBuilder};
 use crate::state::replicated::{Receipt, Replicated};
 use crate::state::replies::{Replies, ReplyDeadlines};
+use synod_engine::{self as engine, Failure, KnownPeers, NodeStatus, Service};
 
 /// The memory of a library node's commands between proposal and commit; further ones wait.
 const UNCOMMITTED_BYTES_MAX: usize = 8 << 20;

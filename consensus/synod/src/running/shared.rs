@@ -15,12 +15,12 @@ use super::application::Application;
 use super::outbox::{Outbox, Proposal};
 use super::volume::Volume;
 use super::waiting_reads::WaitingReads;
-use crate::engine::{DirectoryState, Engine, Failure, entropy};
 use crate::error::SHUT_DOWN;
 use crate::state::payload::GroupBuilder;
 use crate::state::replicated::SharedState;
 use crate::state::replies::{Replies, Ticket};
 use crate::{Config, Error, RequestId};
+use synod_engine::{DirectoryState, Engine, Failure, entropy};
 
 /// The most steps for which the event loop waits for the end of a burst: see `Shared::await_burst`.
 const BURST_STEPS: usize = 5;

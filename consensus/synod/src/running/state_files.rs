@@ -8,11 +8,11 @@ use synod_core::{AnyOptions, AnyRecord, Config, Members, NodeId, ProtocolType, R
 
 use super::shared::Shared;
 use crate::disk_machine::Storage;
-use crate::engine::{self, DirectoryState};
 use crate::state::origin::{Origin, StartKind};
 use crate::state::replicated::Replicated;
 use crate::state::snapshot::SnapshotHead;
 use crate::{Error, Position};
+use synod_engine::{self as engine, DirectoryState};
 
 /// Imports or refuses existing data, and returns the origin to record and publish. `position` is
 /// the position of the files, and `recorded` is the origin from the node's last start.

@@ -6,8 +6,8 @@ use std::time::Duration;
 use synod_core::ProtocolType;
 use synod_net::{PeerSecurity, PeerTls};
 
-use super::stores::Stores;
 use crate::BoxError;
+use synod_engine::witness::Stores;
 
 /// What the `witness` methods of [`Config`](crate::Config) have set.
 #[derive(Clone, Debug, Default)]

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod::BoxError;
-use synod::witness::{Bucket, Store, Stores};
 use synod_backup::Location;
+use synod_engine::BoxError;
+use synod_engine::witness::{Bucket, Store, Stores};
 use synod_front::flag_values::ConfigError;
 use synod_net::{PeerSecurity, PeerTls};
 use synod_tls::Rules;

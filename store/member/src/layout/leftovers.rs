@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use synod::joining::log_owner;
+use synod_engine::joining::log_owner;
 use synod_wal::{Identity, RealDisk};
 
 use super::files::{create_dir, names, rename};

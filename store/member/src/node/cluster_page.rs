@@ -1,7 +1,7 @@
 //! The pages of other members, and the identity that follows from one.
 
-pub(crate) use synod::joining::page::Page;
 use synod_core::NodeId;
+pub(crate) use synod_engine::joining::page::Page;
 
 use crate::config::Settings;
 use crate::identity_file::Membership;

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use synod::engine::{FileGuard, Intake};
 use synod_core::{Index, SnapshotRef, SnapshotSource};
+use synod_engine::{FileGuard, Intake};
 use synod_kv::snapshot::State;
 use synod_kv::values::Files;
 

@@ -25,10 +25,10 @@ pub(crate) mod value_repair;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 
-use synod::engine::{self, Engine, Failure, MemberChange, MemberReply, MemberRequest};
 use synod_api::Method;
 use synod_core::Machine as _;
 use synod_core::{NodeId, Order};
+use synod_engine::{self as engine, Engine, Failure, MemberChange, MemberReply, MemberRequest};
 use synod_front::backend::{
     Backend, BoxFuture, Identity, Image, LeaseTime, MemberInfo, MemberStatus, SharedStore, Waiter,
 };

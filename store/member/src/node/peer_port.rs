@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Once};
 
-use synod::joining::page::{CLUSTER_PAGE, ListedMember, Page};
 use synod_core::Managed as _;
+use synod_engine::joining::page::{CLUSTER_PAGE, ListedMember, Page};
 use synod_front::backend::{Backend, MemberInfo};
 use synod_front::service::ETCD_VERSION;
 use synod_net::{Address, MEMBERSHIP_PATH, PageFuture};

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use synod::engine::Engine;
-use synod::engine::PAYLOAD_BYTES_MAX;
 use synod_core::Wire;
+use synod_engine::Engine;
+use synod_engine::PAYLOAD_BYTES_MAX;
 use synod_front::backend::Waiter;
 use synod_front::fairness::{Admission, ClientId, Cost, Decision, Flow};
 use synod_front::outcome::{Failure, Outcome};

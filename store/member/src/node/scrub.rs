@@ -1,10 +1,10 @@
-//! The store's part of the [scrub](synod::engine::Engine::scrub): a damaged file of values is
+//! The store's part of the [scrub](synod_engine::Engine::scrub): a damaged file of values is
 //! marked for [`value_repair`](super::value_repair).
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use synod::engine::Pace;
+use synod_engine::Pace;
 use synod_front::backend::Backend;
 use synod_front::metrics::Page;
 use synod_front::unlabelled;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod::engine::{Intake, Job, KnownPeers, Service};
 use synod_core::{Index, NodeId, Time};
+use synod_engine::{Intake, Job, KnownPeers, Service};
 use synod_front::background;
 use synod_front::outcome::Outcome;
 use synod_net::Address;

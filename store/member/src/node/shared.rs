@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
-use synod::engine::Engine;
 use synod_core::{NodeId, Order};
+use synod_engine::Engine;
 use synod_front::backend::{Identity, MemberInfo, SharedStore};
 use synod_front::call::wakers::WatchWakers;
 use synod_front::contract::Contract;

@@ -5,9 +5,9 @@
 use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
-use synod::joining::admission;
-use synod::joining::remote::{self, RequestError};
 use synod_core::NodeId;
+use synod_engine::joining::admission;
+use synod_engine::joining::remote::{self, RequestError};
 use synod_front::audit::AuditLine;
 use synod_net::PeerSecurity;
 use synod_node::{MemberReply, MemberRequest};

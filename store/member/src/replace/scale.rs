@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use synod::joining::page::Page;
-use synod::joining::question::{Outcome, QUESTION_STEP_MAX, RETRY};
-use synod::joining::remote::{self, RequestError};
-use synod::joining::survey::{Survey, Surveyor};
+use synod_engine::joining::page::Page;
+use synod_engine::joining::question::{Outcome, QUESTION_STEP_MAX, RETRY};
+use synod_engine::joining::remote::{self, RequestError};
+use synod_engine::joining::survey::{Survey, Surveyor};
 use synod_net::{Address, PeerSecurity, PeerTls, connect};
 use synod_node::{Decline, MemberReply, MemberRequest};
 use synod_tls::client::ClientFiles;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use synod::joining::remote::{self, Occupant};
+use synod_engine::joining::remote::{self, Occupant};
 use synod_front::backend::{Backend, MemberInfo};
 use synod_net::{Address, PeerSecurity};
 

@@ -12,12 +12,12 @@ use std::cell::Cell;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use synod::joining::question::{QUESTION_STEP_MAX, REPORT, fetch};
-use synod::joining::survey::Survey;
 use synod_backup::host::OBJECT_AT_URL;
 use synod_backup::{
     Bucket, Client, Error, Progress, Restore, RestorePoint, Restored, System, Target,
 };
+use synod_engine::joining::question::{QUESTION_STEP_MAX, REPORT, fetch};
+use synod_engine::joining::survey::Survey;
 use synod_kv::Store;
 use synod_net::PeerSecurity;
 use synod_node::start::RestoredState;

@@ -5,9 +5,9 @@
 use std::hash::{BuildHasher, RandomState};
 use std::time::Instant;
 
-use synod::engine;
-use synod::joining::inquiry::Differences;
 use synod_core::NodeId;
+use synod_engine as engine;
+use synod_engine::joining::inquiry::Differences;
 use synod_net::Address;
 use synod_node::start::{Contents, Entry, Force, Request, Restore, Source, Start};
 use synod_node::{ForcedRecovery, LoneFounder, name_digest};

@@ -1,11 +1,11 @@
 //! The store's words for why a start waits, or is refused.
 
-use synod::engine::AppliedFile;
-use synod::joining::inquiry::Inquiry;
-use synod::joining::question::Outcome;
-use synod::joining::remote::{Occupant, RequestError};
-use synod::joining::survey::Survey;
 use synod_core::NodeId;
+use synod_engine::AppliedFile;
+use synod_engine::joining::inquiry::Inquiry;
+use synod_engine::joining::question::Outcome;
+use synod_engine::joining::remote::{Occupant, RequestError};
+use synod_engine::joining::survey::Survey;
 use synod_net::Address;
 use synod_node::start::{Obstacle, Refusal, RestoredState, Start};
 

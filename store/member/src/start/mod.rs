@@ -14,10 +14,10 @@ mod messages;
 
 use std::sync::{Arc, OnceLock};
 
-use synod::engine::{ArrivalPort, DirectoryState, Pages};
-use synod::joining::inquiry::{Inquiry, Process, Topic};
-use synod::joining::page::CLUSTER_PAGE;
-use synod::joining::remote;
+use synod_engine::joining::inquiry::{Inquiry, Process, Topic};
+use synod_engine::joining::page::CLUSTER_PAGE;
+use synod_engine::joining::remote;
+use synod_engine::{ArrivalPort, DirectoryState, Pages};
 use synod_net::{Identity, PageFuture, PeerListener, PeerSecurity};
 use synod_node::start::{Contents, Refusal, Start, StateFiles, Step};
 

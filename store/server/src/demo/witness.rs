@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Result;
-use synod::BoxError;
-use synod::witness::{Object, Response, Store, SwapOutcome};
+use synod_engine::BoxError;
+use synod_engine::witness::{Object, Response, Store, SwapOutcome};
 use synod_member::config::Settings;
 use synod_wal::RealDisk;
 use tokio::sync::watch;

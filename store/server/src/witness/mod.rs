@@ -1,7 +1,7 @@
 //! `synod witness`: a server that keeps the witness objects of many two-member clusters.
 //!
 //! It knows nothing of consensus. `objects` stores small files with compare-and-swap, and `service`
-//! offers them over HTTP. The members' client is in [`synod::witness`].
+//! offers them over HTTP. The members' client is in [`synod_engine::witness`].
 
 pub(crate) mod objects;
 mod service;

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
-use synod::witness::{OBJECT_BYTES_MAX, Object, SwapOutcome};
+use synod_engine::witness::{OBJECT_BYTES_MAX, Object, SwapOutcome};
 use synod_wal::Disk;
 
 const MAGIC: &[u8; 8] = b"synodwt1";

@@ -14,7 +14,9 @@ use http::{HeaderValue, Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use synod::witness::{OBJECT_BYTES_MAX, OBJECTS_PATH, RACE_SUFFIX, SERVER_HEADER, SwapOutcome};
+use synod_engine::witness::{
+    OBJECT_BYTES_MAX, OBJECTS_PATH, RACE_SUFFIX, SERVER_HEADER, SwapOutcome,
+};
 use synod_net::descriptors::PortKind;
 use synod_net::metrics_page::Page;
 use synod_net::{Accepted, Listener, Throttle, TlsPort, unlabelled};

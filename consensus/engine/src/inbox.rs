@@ -74,7 +74,7 @@ pub(crate) enum Event<W> {
     /// A report of a disk thread.
     Disk(DiskEvent),
     /// The log has failed: nothing may be acknowledged any more.
-    DiskFailed(String),
+    DiskFailed(crate::BoxError),
     /// Stop the node.
     Stop,
 }

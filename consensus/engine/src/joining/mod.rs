@@ -1,6 +1,6 @@
 //! How a process without data becomes a member: the requests around the decisions of
 //! [`synod_node::start`] and of the leader. The library's node and the store's member both use
-//! them. Like [`engine`](crate::engine), this module may change with a minor version.
+//! them.
 //!
 //! | module | what |
 //! |---|---|

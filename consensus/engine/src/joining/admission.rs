@@ -9,7 +9,7 @@ use synod_node::{Applicant, Decline, MemberReply, MemberRequest};
 
 use super::question::Outcome;
 use super::remote::{self, Occupant, RequestError};
-use crate::engine::Engine;
+use crate::Engine;
 
 /// Passes a request to the engine. The caller has checked its token.
 ///

@@ -15,7 +15,7 @@ use super::question::{Outcome, QUESTION_STEP_MAX, fetch};
 /// The page of a library node that says whether a node has run before. Nodes of other releases
 /// request it with the query `cluster=C&id=N` and compare the body with `true`, so path, query and
 /// body must never change.
-pub(crate) const STARTED_PAGE: &str = "/synod/started";
+pub const STARTED_PAGE: &str = "/synod/started";
 
 /// How long the leader may take to answer a process that is not a member, which includes calling
 /// that process back. The process then asks again.

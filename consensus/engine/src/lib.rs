@@ -1,15 +1,15 @@
 //! The event loop, disk threads and peer connections of one node, for any state machine and
 //! protocol.
 //!
-//! [`Node`](crate::Node) and the etcd store are both written against this module. Use it directly
-//! only if you need what the store needs: clients on the node's own thread, commands as bytes,
-//! snapshots that are written in the background, leases, or a layout of the data directory of your
-//! own.
+//! The library `synod` and the etcd store are both written against this crate. Before a start, both
+//! ask their peers through [`joining`].
 //!
 //! Create an [`Engine`], open the [`Directory`], and pass the [`Parts`] to [`Engine::start`] within
 //! a single-threaded Tokio runtime. A [`Service`] receives the outcomes of commands.
 //!
 //! The protocol is a value, [`Parts::protocol`], so the engine is compiled once for all protocols.
+
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may block"))]
 
 mod applied;
 mod arrival;
@@ -18,6 +18,7 @@ mod disk;
 mod handle;
 mod host;
 mod inbox;
+pub mod joining;
 mod lent_snapshot;
 mod queue;
 mod scrub;
@@ -25,6 +26,7 @@ mod shared;
 mod startup;
 mod turn;
 mod unrecorded;
+pub mod witness;
 mod witness_requests;
 mod witness_status;
 
@@ -52,14 +54,16 @@ pub use self::disk::DiskNumbers;
 pub use self::handle::Engine;
 pub use self::scrub::Pace;
 pub use self::shared::{Counters, Signals};
-pub(crate) use self::startup::entropy;
 pub use self::startup::{
-    Directory, DirectoryError, OpenedDirectory, can_continue_alone, continue_alone,
+    Directory, DirectoryError, OpenedDirectory, can_continue_alone, continue_alone, entropy,
     first_command_number,
 };
 
 /// Bytes of a replicated write; a larger one would exceed a peer message, and is refused.
 pub const PAYLOAD_BYTES_MAX: usize = FRAME_BYTES_MAX - (1 << 20);
+
+/// Any error of an application.
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A write that the event loop must not wait for.
 pub type Job = Box<dyn FnOnce() -> io::Result<()> + Send>;
@@ -160,7 +164,7 @@ pub enum Error {
     Stop(#[from] Stop),
     /// A write or a sync has failed, or a disk thread has panicked.
     #[error("the log has failed: {0}")]
-    Disk(String),
+    Disk(BoxError),
     /// A record of the log is invalid.
     #[error(
         "log record {number} cannot be decoded: {error}; it is damaged or was written by another version"

@@ -152,7 +152,6 @@ mod tests {
     }
 
     /// A proxy without a backend closes at once. A member closes a handshake that has stalled.
-    #[cfg(feature = "tls")]
     #[tokio::test]
     async fn only_an_early_close_of_a_handshake_is_absence() {
         let directory = tempfile::tempdir().unwrap();

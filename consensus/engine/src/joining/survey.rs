@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::page::Page;
 use super::question::{Outcome, RETRY};
 use super::remote::{self, Occupant};
-use crate::engine::POLL_EVERY;
+use crate::POLL_EVERY;
 
 /// How long [`Surveyor::take`] waits for its answers. Later answers count in a later call.
 const ROUND: Duration = Duration::from_secs(1);

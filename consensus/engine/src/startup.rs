@@ -164,6 +164,7 @@ pub fn first_command_number(last: u64) -> u64 {
 }
 
 /// Returns a random number. The standard hasher gets its keys from the operating system.
-pub(crate) fn entropy() -> u64 {
+#[must_use]
+pub fn entropy() -> u64 {
     RandomState::new().hash_one(SystemTime::now())
 }

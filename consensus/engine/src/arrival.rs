@@ -49,7 +49,7 @@ impl ArrivalPort {
     }
 
     /// As [`ArrivalPort::open`], with one page that never changes.
-    pub(crate) fn with_page(
+    pub fn with_page(
         identity: Identity,
         listeners: Vec<PeerListener>,
         path: String,

@@ -198,7 +198,7 @@ impl<W: Send + 'static> Engine<W> {
     }
 
     /// As [`Engine::peers`], with the progress of each state machine that runs behind its log.
-    pub(crate) async fn peers_with_progress(&self) -> Vec<(Peer, Option<MachineProgress>)> {
+    pub async fn peers_with_progress(&self) -> Vec<(Peer, Option<MachineProgress>)> {
         self.ask(Event::Peers).await.unwrap_or_default()
     }
 

@@ -257,7 +257,7 @@ pub(super) fn guarded<W>(inbox: Arc<Inbox<W>>, work: impl FnOnce()) -> impl FnOn
     };
     move || {
         if std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).is_err() {
-            let _ = inbox.push(Event::DiskFailed("its thread panicked".to_owned()));
+            let _ = inbox.push(Event::DiskFailed("its thread panicked".into()));
         }
     }
 }
@@ -458,7 +458,7 @@ impl<F, W> LogHost for LogKeeper<F, W> {
 /// Logs a disk error, and has the event loop stop with it.
 fn report_failure<W>(inbox: &Inbox<W>, error: &LogError) {
     tracing::error!(%error, "the log has failed: no further writes will be acknowledged");
-    let _ = inbox.push(Event::DiskFailed(crate::error::describe_log_error(error)));
+    let _ = inbox.push(Event::DiskFailed(error.clone().into()));
 }
 
 /// The snapshot thread.

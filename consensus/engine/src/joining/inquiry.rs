@@ -20,7 +20,7 @@ use super::page::{ListedMember, Page};
 use super::question::{Outcome, REPORT, RETRY};
 use super::remote::{self, Occupant, RequestError};
 use super::survey::{Question, Survey, Surveyor, other_members};
-use crate::engine::ArrivalPort;
+use crate::ArrivalPort;
 use crate::witness::Stores;
 
 /// The starting process, as its host describes it.
