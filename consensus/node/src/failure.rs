@@ -73,7 +73,8 @@ wire_enum!(Exclusion {
 
 impl Exclusion {
     /// The peer that has shown the reason.
-    pub(crate) fn peer(self) -> NodeId {
+    #[must_use]
+    pub fn peer(self) -> NodeId {
         let (Self::OtherHistory(peer)
         | Self::LostData(peer)
         | Self::RolledBack(peer)

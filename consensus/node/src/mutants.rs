@@ -48,6 +48,8 @@ synod_core::thread_mutants! {
     IgnoresRecordedPeers,
     /// A founder creates a cluster beside its own data in another directory.
     IgnoresNearbyData,
+    /// A founder of the library creates a cluster without the request to do so.
+    FoundsUnasked,
     /// A founder creates a cluster before its bucket has answered.
     FoundsWithoutBucket,
     /// A request to restore that was left in the configuration hides a newer backup.

@@ -191,7 +191,7 @@ impl Start {
         self.wait_or_give_up(obstacle, evidence)
     }
 
-    fn wait_or_give_up(&self, obstacle: Obstacle, evidence: &Evidence) -> Decision {
+    pub(super) fn wait_or_give_up(&self, obstacle: Obstacle, evidence: &Evidence) -> Decision {
         let has_asked_for = evidence.waited.saturating_sub(LISTEN_BEFORE_APPLYING);
         if self.request.patience.is_some_and(|patience| has_asked_for >= patience) {
             return Err(Refusal::TimedOut(obstacle));

@@ -60,6 +60,9 @@ impl Start {
 
     /// Creates the cluster, empty or from a file.
     pub(super) fn create(&mut self, evidence: &Evidence) -> Decision {
+        if let Some(decision) = self.follow_creator(evidence) {
+            return decision;
+        }
         let founding = match self.request.restore {
             Restore::File => Step::Restore(RestoredState::OwnChoice),
             _ => Step::Create,

@@ -31,10 +31,10 @@ pub enum Contents {
     },
 }
 
-/// What a state machine with files of its own holds, while the data directory has no member.
+/// What the state machine holds, while the data directory has no member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StateFiles {
-    /// Nothing, as far as the state machine can tell; or it has no files of its own.
+    /// Nothing but what a new state machine has.
     New,
     /// Data that belongs to no cluster.
     OwnData,
@@ -52,6 +52,10 @@ pub enum Entry {
     FoundFirst,
     /// As a founder, once the first founder runs the configured cluster. Otherwise it joins.
     FoundLater,
+    /// As the founder that creates the cluster, on an explicit request for this one start.
+    Create,
+    /// As a founder, once a running member has confirmed that it has never run.
+    AwaitCreator,
     /// Under the ID that an operator has added for its address.
     Join,
     /// As `Join`, or else under a new ID that the leader admits. Its configuration may list only

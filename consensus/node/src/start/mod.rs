@@ -11,6 +11,7 @@
 //! | has a member | any, including a forced recovery | this file |
 //! | has lost its identity file | any | this file, if the file can be rebuilt |
 //! | has no member | to found a cluster, as etcd does | `founder`, then `existence` |
+//! | has no member | to found a cluster, as the library does | `founder`, then `creation` |
 //! | has no member | to take an ID that an operator has added | `joiner` |
 //! | has no member | to replace itself, to apply, or to restore a continuous backup | `applicant` |
 //!
@@ -19,6 +20,7 @@
 //! [`timers`](crate::timers) says how long each kind of start waits for such peers.
 
 mod applicant;
+mod creation;
 mod evidence;
 mod existence;
 mod founder;
@@ -72,6 +74,10 @@ impl Start {
     /// # Errors
     /// Why the process must not start.
     pub fn decide(&mut self, evidence: &Evidence) -> Decision {
+        // A request that could stay in the configuration would found a second cluster one day.
+        if self.request.entry == Entry::Create && self.contents != Contents::Empty {
+            return Err(Refusal::CreateOverData);
+        }
         let step = match self.contents {
             Contents::Member { is_restored: false, .. }
                 if self.request.restore == Restore::File =>
@@ -121,8 +127,8 @@ impl Start {
         if let Restore::Continuous { digest, .. } = self.request.restore {
             return Some(cluster ^ digest);
         }
-        let is_founder = !matches!(self.request.entry, Entry::Join | Entry::Apply);
-        (is_founder && self.request.replaces_itself).then_some(cluster)
+        let agrees = !matches!(self.request.entry, Entry::Join | Entry::Apply | Entry::Create);
+        (agrees && self.request.replaces_itself).then_some(cluster)
     }
 
     /// Whether the members that dial this address, if there are any, have had the time to introduce
@@ -162,7 +168,8 @@ impl Start {
     #[must_use]
     pub fn is_applicant(&self) -> bool {
         let applies = self.request.replaces_itself || self.request.entry == Entry::Apply;
-        !self.has_member() && (applies || self.creates().is_some())
+        let is_creator = self.request.entry == Entry::Create;
+        !self.has_member() && !is_creator && (applies || self.creates().is_some())
     }
 
     /// Whether a request to force a new cluster is new. A request that the last start had too was
@@ -244,6 +251,10 @@ impl Start {
         }
         if request.force == Force::Member {
             return Err(Refusal::ForceWithoutData);
+        }
+        // Only the creator's data becomes the initial state, so no answer could save this data.
+        if request.entry == Entry::AwaitCreator && self.files == StateFiles::OwnData {
+            return Err(Refusal::ForeignFiles);
         }
         match request.restore {
             Restore::Continuous { chooses, .. } if self.contents == Contents::Empty => {

@@ -103,6 +103,10 @@ pub enum Refusal {
     FilesWithoutDirectory,
     /// The state machine's files hold data that the cluster does not know.
     ForeignFiles,
+    /// The request to create a cluster has met a directory that was used before.
+    CreateOverData,
+    /// Of this founder and this running peer, only one begins with a backup.
+    OtherBeginning(usize),
     /// A restore would overwrite a member.
     RestoreOverData,
     /// A forced start has no member to continue from.

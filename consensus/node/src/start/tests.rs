@@ -69,6 +69,8 @@ fn request<'a>(words: impl IntoIterator<Item = &'a str>) -> Request {
             "found" => {}
             "first" => request.entry = Entry::FoundFirst,
             "later" => request.entry = Entry::FoundLater,
+            "create" => request.entry = Entry::Create,
+            "await" => request.entry = Entry::AwaitCreator,
             "join" => request.entry = Entry::Join,
             "apply" => request.entry = Entry::Apply,
             "replace" => request.replaces_itself = true,
@@ -117,6 +119,7 @@ fn answer(name: &str, position: usize) -> Answer {
         "has-run" => listing(ME, true),
         "leader" => ClusterView { is_leader: true, ..listing(ME, true) },
         "admits" => ClusterView { is_leader: true, ..listing(APPLICANT, true) },
+        "from-file" => ClusterView { is_restored: true, ..listing(ME, false) },
         "unlisted" => ClusterView { cluster: CLUSTER, ..other },
         "replaying" => ClusterView { is_replaying: true, ..listing(ME, false) },
         "restored" => ClusterView { is_restored: true, has_other_token: true, ..other },
@@ -204,6 +207,26 @@ const TABLE: &str = "
     empty      | restored-near url  |                   | Err(DataNearby
     member     | unmounted nearby   |                   | Ok(Resume
     empty      | file               | empty absent      | Ok(Restore(OwnChoice
+    empty      | create             |                   | Ok(Create
+    empty      | create replace     | absent absent     | Ok(Create
+    empty      | create             | absent has-run    | Err(DataLost
+    empty      | create             | awaits absent     | Ok(Enter
+    empty      | create file        | absent absent     | Ok(Restore(OwnChoice
+    member     | create             |                   | Err(CreateOverData
+    lost       | create replace     | absent leader     | Err(CreateOverData
+    empty      | await              |                   | Err(NobodyToAsk
+    empty      | await replace      |                   | Err(NobodyToAsk
+    empty      | await replace      | leader!           | Ok(Apply
+    empty      | await              | absent gone       | Ok(Wait(FirstFounderMissing
+    empty      | await replace      | empty empty       | Ok(Wait(FirstFounderMissing
+    empty      | await              | awaits silent     | Ok(Wait(SilentPeers
+    empty      | await              | awaits gone       | Ok(Enter
+    empty      | await replace      | awaits empty      | Ok(Enter
+    empty      | await              | awaits has-run    | Err(DataLost
+    empty      | await file         | absent absent     | Ok(Wait(FirstFounderMissing
+    empty      | await file         | from-file absent  | Ok(Restore(OwnChoice
+    empty      | await file         | awaits absent     | Err(OtherBeginning
+    empty      | await              | from-file absent  | Err(OtherBeginning
     empty      | later              | empty awaits      | Ok(Wait(FirstFounderMissing
     empty      | later              | awaits absent     | Ok(Create
     empty      | later              | added absent      | Ok(Enter
@@ -391,6 +414,19 @@ fn foreign_files_do_not_apply() {
     ] {
         let mut start = Start::new(Contents::Empty, files, request(["replace"]));
         assert_eq!(start.decide(&evidence(["leader"])), Err(refusal));
+    }
+}
+
+/// A founder's data either becomes the initial state, or keeps that founder from starting.
+#[test]
+fn only_the_first_creator_imports() {
+    for (entry, peer, expected) in [
+        ("create", "absent", Ok(Step::Create)),
+        ("create", "awaits", Err(Refusal::ForeignFiles)),
+        ("await", "absent", Err(Refusal::ForeignFiles)),
+    ] {
+        let mut start = Start::new(Contents::Empty, StateFiles::OwnData, request([entry]));
+        assert_eq!(start.decide(&evidence([peer])), expected);
     }
 }
 

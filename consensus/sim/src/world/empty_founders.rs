@@ -2,13 +2,13 @@
 //!
 //! No peer runs, so only its machine and its bucket can show that the cluster has existed. In each
 //! such situation the founder must not create a cluster. Without any evidence it must, because an
-//! operator who deletes all data expects a new cluster.
+//! operator who deletes all data expects a new cluster. A founder of the library needs a request.
 
 use std::time::Duration;
 
 use synod_core::NodeId;
 use synod_node::start::{
-    Contents, Force, MachineRecord, NearbyMember, Request, Restore, Start, StateFiles, Step,
+    Contents, Entry, Force, MachineRecord, NearbyMember, Request, Restore, Start, StateFiles, Step,
 };
 use synod_node::timers::LONG_SILENCE_MAX;
 
@@ -32,12 +32,18 @@ impl<S: Subject> World<S> {
             });
         }
 
+        if !self.founds(Request { entry: Entry::Create, ..plain }, None) {
+            let what = format!("{id:?} cannot create a cluster on request");
+            self.report_violation(("no stop without a cause", what));
+        }
+
         let unmounted = MachineRecord { is_volume_absent: true, ..MachineRecord::default() };
         let nearby = NearbyMember { is_restored: false };
         let backed_up = Request { has_backup: true, ..plain };
         let situations = [
             ("below its absent volume", Request { record: Some(unmounted), ..plain }, None),
             ("beside its data", Request { nearby: Some(nearby), ..plain }, None),
+            ("without being asked", Request { entry: Entry::AwaitCreator, ..plain }, None),
             ("before its bucket has answered", backed_up, None),
             ("beside its backup", backed_up, Some(true)),
             ("with a leftover force", Request { force: Force::IfMember, ..backed_up }, Some(true)),

@@ -158,7 +158,7 @@ const AIMS: &[Aim] = &[
             ("node", "asks-only-founders believes-strangers"),
             ("node", "ignores-unknown-caller alerts-at-every-stranger"),
             ("node", "ignores-absent-volume ignores-recorded-peers ignores-nearby-data"),
-            ("node", "founds-without-bucket restores-over-backup"),
+            ("node", "founds-without-bucket restores-over-backup founds-unasked"),
         ],
     },
     Aim {
