@@ -1,7 +1,7 @@
 //! The Synod side: the public API with its default settings.
 
 use anyhow::Result;
-use synod::{BoxError, Config, Node, StateMachine};
+use synod::{Config, Node, StateMachine};
 
 use crate::counter::{Add, Counter};
 use crate::library::{Args, Member};
@@ -13,22 +13,13 @@ impl StateMachine for Counter {
     fn apply(&mut self, command: Add) -> u64 {
         self.add(command)
     }
-
-    fn snapshot(&self) -> Vec<u8> {
-        synod::encode(self)
-    }
-
-    fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
-        *self = synod::decode(snapshot)?;
-        Ok(())
-    }
 }
 
 pub struct SynodMember(Node<Counter>);
 
 impl Member for SynodMember {
     async fn start(args: &Args) -> Result<Self> {
-        let config = Config::new(args.id, &args.dir, args.members());
+        let config = Config::new(args.id, &args.dir, args.members()).create_new(args.id == 1);
         Ok(SynodMember(Node::start(config, Counter::default()).await?))
     }
 

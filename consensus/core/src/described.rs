@@ -8,7 +8,7 @@ pub trait Described: Protocol {
     const NAME: &'static str;
 
     /// A one-line summary.
-    const ABOUT: &'static str;
+    const ABOUT: &'static str = Self::NAME;
 
     /// Whether all replicas deliver in the same order.
     const ORDER: Order = Order::Total;
@@ -54,7 +54,9 @@ pub trait Described: Protocol {
     }
 
     /// Sets an option by name. Returns false if there is no such option, or the value is invalid.
-    fn set_option(options: &mut Self::Options, name: &str, value: &str) -> bool;
+    fn set_option(_options: &mut Self::Options, _name: &str, _value: &str) -> bool {
+        false
+    }
 
     /// Why the protocol cannot run with this combination of options; `None` if it can.
     fn conflict_of(_options: &Self::Options) -> Option<String> {
@@ -64,7 +66,9 @@ pub trait Described: Protocol {
     /// The names of the protocol's mutants (bugs that are planted to test the tests), each with a
     /// description. They are the values of the option `mutant`.
     #[must_use]
-    fn mutants() -> Vec<(&'static str, &'static str)>;
+    fn mutants() -> Vec<(&'static str, &'static str)> {
+        Vec::new()
+    }
 }
 
 /// Whether all replicas deliver in the same order.

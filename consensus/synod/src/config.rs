@@ -10,7 +10,8 @@ use synod_net::{Address, PeerTls};
 use synod_node::{Detection, DirectoryState, MEMBERS_MAX, Settings};
 use synod_replica::CompactionPolicy;
 
-use crate::Error;
+use crate::StartError;
+use crate::state::founding::Creator;
 use crate::transport::Transport;
 use crate::witness::Store;
 use crate::witness::options::WitnessOptions;
@@ -26,13 +27,16 @@ pub struct Config {
     pub(crate) id: u64,
     pub(crate) data_dir: PathBuf,
     pub(crate) founders: Vec<(u64, String)>,
-    join_as: Option<String>,
+    /// The address of a node that is not a founder.
+    pub(crate) joined_at: Option<String>,
     /// The members to ask, with `Config::join`. Until they have answered, `id` is 0.
     pub(crate) contacts: Option<Vec<String>>,
     /// The ID that the program has given, if the node runs under another one.
     pub(crate) configured_id: Option<u64>,
     /// How the node starts. It is set once that is decided.
     pub(crate) launch: Launch,
+    pub(crate) creates: bool,
+    is_insecure: bool,
     pub(crate) replaces_itself: bool,
     pub(crate) accepts_joins: bool,
     pub(crate) transport: Option<Transport>,
@@ -57,6 +61,15 @@ pub(crate) struct Launch {
     pub(crate) state: DirectoryState,
     /// The members' addresses, if the node has just joined them. The founders may all be gone.
     pub(crate) members: Option<BTreeMap<u64, Address>>,
+    pub(crate) creator: Creator,
+    /// Whether the node creates its cluster with a state in memory that holds data.
+    pub(crate) has_import: bool,
+}
+
+impl Launch {
+    pub(crate) fn new(state: DirectoryState, creator: Creator) -> Launch {
+        Launch { state, members: None, creator, has_import: false }
+    }
 }
 
 impl Config {
@@ -64,6 +77,9 @@ impl Config {
     ///
     /// `founders` are the cluster's initial members, each with a non-zero ID and a `host:port`.
     /// Every node gets the same list at every start, also after the members have changed.
+    ///
+    /// One founder of a new cluster needs [`create_new`](Config::create_new). Without it, a founder
+    /// with an empty `data_dir` waits until a running member confirms that it has never had data.
     pub fn new<A: Into<String>>(
         id: u64,
         data_dir: impl Into<PathBuf>,
@@ -73,10 +89,12 @@ impl Config {
             id,
             data_dir: data_dir.into(),
             founders: founders.into_iter().map(|(id, address)| (id, address.into())).collect(),
-            join_as: None,
+            joined_at: None,
+            creates: false,
+            is_insecure: false,
             contacts: None,
             configured_id: None,
-            launch: Launch { state: DirectoryState::Used, members: None },
+            launch: Launch::new(DirectoryState::Used, Creator::Leader),
             replaces_itself: false,
             accepts_joins: false,
             transport: None,
@@ -111,7 +129,25 @@ impl Config {
         members: impl IntoIterator<Item = A>,
     ) -> Config {
         let contacts = Some(members.into_iter().map(Into::into).collect());
-        Config { contacts, ..Config::new::<String>(0, data_dir, []).join_as(address) }
+        let joined_at = Some(address.into());
+        Config { contacts, joined_at, ..Config::new::<String>(0, data_dir, []) }
+    }
+
+    /// Creates a new cluster, whose initial state is this node's value. Give it to one founder, for
+    /// its first start, for example from a command-line flag. If several founders have it, the
+    /// first one creates the cluster.
+    ///
+    /// The start fails with [`StartError::Exists`] if `data_dir` was used before. Do not derive
+    /// `create` from an empty directory: a node that has lost its disk has one too, and would
+    /// create a second cluster.
+    pub fn create_new(self, create: bool) -> Config {
+        Config { creates: create, ..self }
+    }
+
+    /// Allows addresses off loopback without [`tls`](Config::tls). Anybody on the network can then
+    /// read the commands, and change the state.
+    pub fn insecure(self) -> Config {
+        Config { is_insecure: true, ..self }
     }
 
     /// As leader, admits any node that [joins](Config::join) with the cluster's name. It gets a
@@ -124,11 +160,9 @@ impl Config {
     /// removes the old member, and gives its vote to the new member once that has caught up. Keep
     /// the configuration as it is; [`Node::status`](crate::Node::status) has the ID in use.
     ///
-    /// A start without data then waits for a leader. In a new cluster it waits for *all* founders,
-    /// because a missing founder may have the data. Not with Basic Paxos.
-    ///
-    /// A single founder has no peer addresses. After losing its data, it can create a second
-    /// cluster. Once the cluster has grown, start that node with [`Config::join`].
+    /// A start without data then waits for a leader. In a new cluster, a founder without
+    /// [`create_new`](Config::create_new) waits for *all* founders, because a missing founder may
+    /// know of an earlier run. Not with Basic Paxos.
     pub fn auto_replace(self) -> Config {
         Config { replaces_itself: true, ..self }
     }
@@ -137,12 +171,6 @@ impl Config {
     /// [`tls`](Config::tls) or [`listen`](Config::listen).
     pub fn transport(self, transport: Transport) -> Config {
         Config { transport: Some(transport), ..self }
-    }
-
-    /// The `host:port` of a node that is not a founder, as given to
-    /// [`Node::add_learner`](crate::Node::add_learner).
-    pub fn join_as(self, address: impl Into<String>) -> Config {
-        Config { join_as: Some(address.into()), ..self }
     }
 
     /// Listens here, for example at `0.0.0.0:7001`, and not at the address that the other nodes
@@ -157,8 +185,8 @@ impl Config {
     }
 
     /// Uses mutual TLS between the nodes, with these PEM files. The certificate must be valid for
-    /// this node's host, as server and as client. Without TLS, anybody who can reach the port can
-    /// change the state.
+    /// this node's host, as server and as client. Off loopback, a node needs this,
+    /// [`insecure`](Config::insecure) or a [`transport`](Config::transport).
     ///
     /// It needs one of the cargo features `tls` (the default), `tls-ring` and `tls-aws-lc-rs`.
     #[cfg_attr(
@@ -237,8 +265,8 @@ impl Config {
         Config { snapshot_bytes: Some(bytes), ..self }
     }
 
-    /// The new `host:port` of each node that has moved. The founders and
-    /// [`join_as`](Config::join_as) stay as they were. It needs no quorum, so all nodes may move at
+    /// The new `host:port` of each node that has moved. The founders and the address in
+    /// [`Config::join`] stay as they were. It needs no quorum, so all nodes may move at
     /// once.
     pub fn moved<A: Into<String>>(self, addresses: impl IntoIterator<Item = (u64, A)>) -> Config {
         Config {
@@ -248,8 +276,8 @@ impl Config {
     }
 
     /// Founds a cluster with the state in this [backup](crate::Node::backup). Every founder gets
-    /// the same file and an empty data directory; later starts do not read the file. Only with
-    /// Raft.
+    /// the same file and an empty data directory, and one of them gets
+    /// [`create_new`](Config::create_new). Later starts do not read the file. Only with Raft.
     pub fn restore_from(self, backup: impl Into<PathBuf>) -> Config {
         Config { backup: Some(backup.into()), ..self }
     }
@@ -286,7 +314,7 @@ impl Config {
         mut self,
         id: u64,
         founders: Vec<(u64, String)>,
-    ) -> Result<Config, Error> {
+    ) -> Result<Config, StartError> {
         let own = self.own_address()?.authority();
         // The program knows this node by its configured ID, also when it moves it.
         let has_moved = self.moved.iter().any(|(moved, _)| *moved == self.id);
@@ -297,31 +325,51 @@ impl Config {
         if self.contacts.is_none() && id != self.id {
             self.configured_id.get_or_insert(self.id);
         }
-        let join_as = as_founder.is_none().then_some(own);
-        Ok(Config { id, founders, join_as, ..self })
+        let joined_at = as_founder.is_none().then_some(own);
+        Ok(Config { id, founders, joined_at, ..self })
+    }
+
+    pub(crate) fn is_founder(&self) -> bool {
+        self.founders.iter().any(|(founder, _)| *founder == self.id)
+    }
+
+    /// Whether the node may use its own port at, or send commands to, an address off loopback.
+    pub(crate) fn may_leave_loopback(&self) -> bool {
+        self.tls.is_some() || self.transport.is_some() || self.is_insecure
+    }
+
+    /// Fails if the node would listen, or dial one of `peers`, off loopback without protection.
+    pub(crate) fn check_exposure(&self, peers: &[Address]) -> Result<(), StartError> {
+        let own = self.own_address()?;
+        let listen = self.listen.filter(|socket| !socket.ip().to_canonical().is_loopback());
+        let dialled = [&own].into_iter().chain(peers).find(|address| !address.is_local());
+        match listen.map(|socket| socket.to_string()).or(dialled.map(Address::authority)) {
+            Some(address) if !self.may_leave_loopback() => Err(StartError::Insecure { address }),
+            _ => Ok(()),
+        }
     }
 
     /// The address at which the other nodes reach this one.
-    pub(crate) fn own_address(&self) -> Result<Address, Error> {
+    pub(crate) fn own_address(&self) -> Result<Address, StartError> {
         if let Some(moved) = self.new_addresses()?.remove(&self.id) {
             return Ok(moved);
         }
-        match &self.join_as {
-            Some(address) => self.url(address).map_err(Error::Start),
+        match &self.joined_at {
+            Some(address) => self.url(address).map_err(StartError::config),
             None => Ok(self.addresses()?.1),
         }
     }
 
     /// The parsed addresses of [`Config::moved`].
-    pub(crate) fn new_addresses(&self) -> Result<BTreeMap<u64, Address>, Error> {
+    pub(crate) fn new_addresses(&self) -> Result<BTreeMap<u64, Address>, StartError> {
         self.moved
             .iter()
-            .map(|(id, address)| Ok((*id, self.url(address).map_err(Error::Start)?)))
+            .map(|(id, address)| Ok((*id, self.url(address).map_err(StartError::config)?)))
             .collect()
     }
 
     /// The founders' addresses by ID, with the changes of [`Config::moved`].
-    pub(crate) fn moved_founders(&self) -> Result<BTreeMap<u64, Address>, Error> {
+    pub(crate) fn moved_founders(&self) -> Result<BTreeMap<u64, Address>, StartError> {
         let (mut founders, _) = self.addresses()?;
         for (id, address) in self.new_addresses()? {
             founders.entry(id).and_modify(|old| *old = address);
@@ -338,41 +386,38 @@ impl Config {
 
     /// Validates the IDs and addresses. Returns the founders' addresses by ID, and this node's
     /// address, both without the changes of `moved`.
-    pub(crate) fn addresses(&self) -> Result<(BTreeMap<u64, Address>, Address), Error> {
+    pub(crate) fn addresses(&self) -> Result<(BTreeMap<u64, Address>, Address), StartError> {
         let mut founders = BTreeMap::new();
         for (id, address) in &self.founders {
-            let address = self.url(address).map_err(Error::Start)?;
+            let address = self.url(address).map_err(StartError::config)?;
             if founders.contains_key(id) || founders.values().any(|other| *other == address) {
-                return Err(Error::start(format!(
+                return Err(StartError::config(format!(
                     "founder {id} has the ID or the address of another founder"
                 )));
             }
             founders.insert(*id, address);
         }
         if self.id == 0 || founders.contains_key(&0) {
-            return Err(Error::start("node IDs must not be 0"));
+            return Err(StartError::config("node IDs must not be 0"));
         }
         if !(1..=MEMBERS_MAX).contains(&founders.len()) {
-            return Err(Error::start(format!("a cluster needs 1 to {MEMBERS_MAX} founders")));
+            return Err(StartError::config(format!("a cluster needs 1 to {MEMBERS_MAX} founders")));
         }
-        let own = match (founders.get(&self.id), &self.join_as) {
-            (Some(own), None) => Ok(own.clone()),
+        let own = match (founders.get(&self.id), &self.joined_at) {
+            (Some(own), _) => Ok(own.clone()),
             (None, Some(address)) => self.url(address),
-            (Some(_), Some(_)) => {
-                Err(format!("node {} is a founder, and cannot use `join_as`", self.id))
-            }
             (None, None) => {
-                Err(format!("node {} is not a founder; give its address with `join_as`", self.id))
+                Err(format!("node {} is not a founder; start it with `Config::join`", self.id))
             }
         };
-        Ok((founders, own.map_err(Error::Start)?))
+        Ok((founders, own.map_err(StartError::config)?))
     }
 
     /// Validates the election timeout, and derives the engine's settings.
-    pub(crate) fn settings(&self) -> Result<Settings, Error> {
+    pub(crate) fn settings(&self) -> Result<Settings, StartError> {
         let timeout = self.election_timeout.unwrap_or(Duration::from_secs(1));
         if !(Duration::from_millis(50)..=Duration::from_secs(60)).contains(&timeout) {
-            return Err(Error::start(format!(
+            return Err(StartError::config(format!(
                 "the election timeout {timeout:?} is not between 50 ms and 60 s"
             )));
         }

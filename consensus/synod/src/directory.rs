@@ -18,8 +18,10 @@ use synod_net::Address;
 use synod_node::KnownPeers;
 
 use crate::config::cluster_id;
+use crate::running::import;
+use crate::state::founding::Creator;
 use crate::state::origin::Origin;
-use crate::{Config, Error, ErrorKind};
+use crate::{Cause, Config, StartError, Stop};
 
 const NAME: &str = "node.json";
 const COPY: &str = "node.json.copy";
@@ -56,11 +58,14 @@ pub(crate) struct NodeFile {
     /// What the state machine's files held before they belonged to the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) origin: Option<Origin>,
+    /// Whose value becomes the initial state of a state machine in memory.
+    #[serde(default)]
+    pub(crate) creator: Creator,
 }
 
 impl NodeFile {
     /// The file of the configured node, before it has run.
-    pub(crate) fn new(config: &Config, protocol: &str) -> Result<NodeFile, Error> {
+    pub(crate) fn new(config: &Config, protocol: &str) -> Result<NodeFile, StartError> {
         let (founders, _) = config.addresses()?;
         let mut members = config.launch.members.clone().unwrap_or(config.moved_founders()?);
         members.insert(config.id, config.own_address()?);
@@ -77,11 +82,12 @@ impl NodeFile {
             levels: BTreeMap::new(),
             is_restored: false,
             origin: None,
+            creator: config.launch.creator,
         })
     }
 
     /// Reads the file in `directory`, or its copy. Returns `None` if both are missing or damaged.
-    pub(crate) fn load(directory: &Path) -> Result<Option<NodeFile>, String> {
+    pub(crate) fn load(directory: &Path) -> Result<Option<NodeFile>, StartError> {
         if let Some(file) = read(&directory.join(NAME))? {
             return Ok(Some(file));
         }
@@ -95,7 +101,7 @@ impl NodeFile {
 
     /// Fails unless the file `found` in `directory` describes the same node as `self`: a node must
     /// never use the votes and the log of another.
-    pub(crate) fn check_same(&self, found: &NodeFile, directory: &Path) -> Result<(), String> {
+    pub(crate) fn check_same(&self, found: &NodeFile, directory: &Path) -> Result<(), StartError> {
         let difference = if found.format != FORMAT {
             "was written by a later release".to_owned()
         } else if found.id != self.id {
@@ -107,7 +113,7 @@ impl NodeFile {
         } else {
             return Ok(());
         };
-        Err(format!("{} {difference}", directory.display()))
+        Err(StartError::config(format_args!("{} {difference}", directory.display())))
     }
 
     pub(crate) fn peers(&self) -> KnownPeers {
@@ -156,9 +162,11 @@ impl NodeFile {
 }
 
 /// Reads one of the two files. Returns `None` if it is missing or damaged.
-fn read(path: &Path) -> Result<Option<NodeFile>, String> {
-    let unreadable =
-        |error| ErrorKind::Disk.caused_by(format!("cannot read {}", path.display()), error);
+fn read(path: &Path) -> Result<Option<NodeFile>, StartError> {
+    let unreadable = |error: io::Error| {
+        let cause = Cause::new(format_args!("cannot read {}", path.display()), error);
+        StartError::from(Stop::Disk { cause })
+    };
     let text = match fs::read(path) {
         Ok(text) => text,
         // Opening the directory reports a path that is not one.
@@ -219,8 +227,7 @@ fn is_file_of_node(name: &str) -> bool {
         Some(("log" | "snapshot", number)) => {
             number.len() == 16 && u64::from_str_radix(number, 16).is_ok()
         }
-        _ => {
-            [NAME, COPY, "applied", "outline", "runs", "peers", "forced", "witness"].contains(&name)
-        }
+        _ => [NAME, COPY, import::NAME, "applied", "outline", "runs", "peers", "forced", "witness"]
+            .contains(&name),
     }
 }

@@ -1,20 +1,21 @@
 //! A state machine that keeps its own files.
 
-use std::io::{Read, Write};
+use std::fmt;
+use std::io::Read;
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
-use crate::BoxError;
+use crate::{BoxError, StateView};
 
 /// A replicated state in files of its own, such as a database. Every
 /// [`StateMachine`](crate::StateMachine) implements it.
 ///
 /// The node applies commands in batches, on a thread that may block. Each batch is one transaction:
 /// after a crash the files hold all of it, or nothing. It need not be durable before
-/// [`sync_commits`](Self::sync_commits), because the log is kept until then. Implement either
-/// [`apply_transaction`](Self::apply_transaction), or both [`apply_batch`](Self::apply_batch) and
-/// [`commit_batch`](Self::commit_batch).
+/// [`sync_commits`](Self::sync_commits), because the log is kept until then.
+///
+/// Beside your data, the files hold the node's *records*: a few bytes under each [`Key`].
 ///
 /// An error stops this node, unless it comes from a view. So return errors only for local failures,
 /// such as a full disk, and reject a bad command with a reply.
@@ -29,32 +30,30 @@ use crate::BoxError;
 /// use std::io::{Read, Write};
 /// use std::path::PathBuf;
 ///
-/// use synod::{BoxError, Commit, Config, DiskStateMachine, Node, Position, StateView};
+/// use synod::{Batch, BoxError, Config, DiskStateMachine, Key, Node, StateView};
 ///
 /// #[derive(Default, serde::Serialize, serde::Deserialize)]
 /// struct Content {
 ///     rows: Vec<String>,
-///     replies: BTreeMap<u64, Vec<u8>>,
+///     records: BTreeMap<String, Vec<u8>>,
 /// }
 ///
 /// struct List {
 ///     path: PathBuf,
-///     position: Position,
 ///     content: Content,
 /// }
 ///
 /// impl List {
 ///     fn open(path: PathBuf) -> Result<List, BoxError> {
-///         let (position, content) =
-///             if path.exists() { synod::decode(&fs::read(&path)?)? } else { Default::default() };
-///         Ok(List { path, position, content })
+///         let content =
+///             if path.exists() { synod::decode(&fs::read(&path)?)? } else { Content::default() };
+///         Ok(List { path, content })
 ///     }
 ///
-///     fn save(&mut self, position: Position) -> Result<(), BoxError> {
-///         self.position = position;
+///     fn save(&self) -> Result<(), BoxError> {
 ///         let new = self.path.with_extension("new");
 ///         let mut file = File::create(&new)?;
-///         file.write_all(&synod::encode(&(position, &self.content)))?;
+///         file.write_all(&synod::encode(&self.content))?;
 ///         file.sync_all()?;
 ///         Ok(fs::rename(new, &self.path)?)
 ///     }
@@ -64,34 +63,27 @@ use crate::BoxError;
 ///     type Command = String;
 ///     type Reply = usize;
 ///
-///     fn applied_position(&self) -> Result<Position, BoxError> {
-///         Ok(self.position)
+///     fn has_data(&self) -> Result<bool, BoxError> {
+///         Ok(!self.content.rows.is_empty())
 ///     }
 ///
-///     fn has_data(&self) -> Result<Option<bool>, BoxError> {
-///         Ok(Some(!self.content.rows.is_empty()))
+///     fn record(&self, key: Key) -> Result<Option<Vec<u8>>, BoxError> {
+///         Ok(self.content.records.get(&key.to_string()).cloned())
 ///     }
 ///
-///     fn apply_transaction(
-///         &mut self,
-///         _index: u64,
-///         rows: Vec<String>,
-///         finish: impl FnOnce(Vec<usize>) -> Result<Commit, BoxError>,
-///     ) -> Result<(), BoxError> {
-///         let first = self.content.rows.len();
-///         self.content.rows.extend(rows);
-///         let commit = finish((first..self.content.rows.len()).collect())?;
-///         for (client, reply) in commit.replies {
-///             match reply {
-///                 Some(reply) => self.content.replies.insert(client, reply),
-///                 None => self.content.replies.remove(&client),
+///     fn apply_transaction(&mut self, batch: Batch<Self>) -> Result<(), BoxError> {
+///         let Content { rows, records } = &mut self.content;
+///         let push = |row| {
+///             rows.push(row);
+///             Ok(rows.len())
+///         };
+///         for (key, record) in batch.run(push)? {
+///             match record {
+///                 Some(record) => records.insert(key.to_string(), record),
+///                 None => records.remove(&key.to_string()),
 ///             };
 ///         }
-///         self.save(commit.position)
-///     }
-///
-///     fn stored_reply(&self, client: u64) -> Result<Option<Vec<u8>>, BoxError> {
-///         Ok(self.content.replies.get(&client).cloned())
+///         self.save()
 ///     }
 ///
 ///     fn sync_commits(&mut self) -> Result<(), BoxError> {
@@ -102,11 +94,12 @@ use crate::BoxError;
 ///         Ok(Box::new(synod::encode(&self.content)))
 ///     }
 ///
-///     fn install_snapshot(&mut self, at: Position, view: &mut dyn Read) -> Result<(), BoxError> {
+///     fn install_snapshot(&mut self, position: &[u8], view: &mut dyn Read) -> Result<(), BoxError> {
 ///         let mut bytes = Vec::new();
 ///         view.read_to_end(&mut bytes)?;
 ///         self.content = synod::decode(&bytes)?;
-///         self.save(at)
+///         self.content.records.insert(Key::Position.to_string(), position.to_vec());
+///         self.save()
 ///     }
 /// }
 ///
@@ -115,13 +108,29 @@ use crate::BoxError;
 /// # let directory = tempfile::tempdir()?;
 /// # let directory = directory.path();
 /// # let address = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
-/// let config = Config::new(1, directory.join("log"), [(1, address)]);
+/// let config = Config::new(1, directory.join("log"), [(1, address)]).create_new(true);
 /// let node = Node::start(config, List::open(directory.join("list"))?).await?;
-/// assert_eq!(node.propose("first".to_owned()).await?, 0);
+/// assert_eq!(node.propose("first".to_owned()).await?, 1);
 /// # Ok(node.shutdown().await?)
 /// # }
 /// ```
-pub trait DiskStateMachine: Send + 'static {
+///
+/// Every method is required. Without `has_data`, for example, a new member's rows would be replaced:
+///
+/// ```compile_fail,E0046
+/// # use synod::*;
+/// # struct Database;
+/// impl DiskStateMachine for Database {
+///     type Command = ();
+///     type Reply = ();
+///     fn record(&self, _: Key) -> Result<Option<Vec<u8>>, BoxError> { todo!() }
+///     fn apply_transaction(&mut self, _: Batch<Self>) -> Result<(), BoxError> { todo!() }
+///     fn sync_commits(&mut self) -> Result<(), BoxError> { todo!() }
+///     fn state_view(&mut self) -> Result<Box<dyn StateView>, BoxError> { todo!() }
+///     fn install_snapshot(&mut self, _: &[u8], _: &mut dyn std::io::Read) -> Result<(), BoxError> { todo!() }
+/// }
+/// ```
+pub trait DiskStateMachine: Sized + Send + 'static {
     /// A change of the state.
     type Command: Serialize + DeserializeOwned;
     /// The result of a command.
@@ -139,164 +148,105 @@ pub trait DiskStateMachine: Send + 'static {
         0
     }
 
-    /// The position of the last commit; the default one if the files are new. Commands up to it are
-    /// not applied again.
-    fn applied_position(&self) -> Result<Position, BoxError>;
+    /// The default value of a state in memory, on which the node tests its snapshots.
+    #[doc(hidden)]
+    fn new_in_memory() -> Option<Self> {
+        None
+    }
 
     /// Whether the files hold anything that new files do not, such as rows. The node asks at its
     /// start, if the files belong to no cluster yet. The only founder of a new cluster then imports
     /// the data, and any other node refuses to start.
-    ///
-    /// The default, `None`, means that the state machine cannot tell. The node then reads a whole
-    /// view, and compares [its bytes](StateView::write_comparable) with those of its peers. That
-    /// also prevents a merge, but a new node's data may be replaced instead of refused.
-    fn has_data(&self) -> Result<Option<bool>, BoxError> {
-        Ok(None)
-    }
+    fn has_data(&self) -> Result<bool, BoxError>;
 
-    /// Runs a whole transaction in one call, so the transaction may borrow its database:
-    ///
-    /// 1. Begin it, and apply the commands in order. The last command is at `index` in the log.
-    /// 2. Call `finish` with one reply for each command. If that fails, return its error.
-    /// 3. Store the [`Commit`] that `finish` returns, and commit.
+    /// The bytes that were last stored under this key; `None` if there are none.
+    fn record(&self, key: Key) -> Result<Option<Vec<u8>>, BoxError>;
+
+    /// Runs one transaction: begin it, call [`Batch::run`], store the records that it returns, and
+    /// commit. A batch may have no commands, and must still store its records.
     ///
     /// It must be deterministic, as [`StateMachine::apply`](crate::StateMachine::apply). Nodes
-    /// divide the log into different batches, so nothing may depend on the batch or on its index.
-    /// A batch may have no commands, and must still store its `Commit`.
-    fn apply_transaction(
-        &mut self,
-        index: u64,
-        commands: Vec<Self::Command>,
-        finish: impl FnOnce(Vec<Self::Reply>) -> Result<Commit, BoxError>,
-    ) -> Result<(), BoxError> {
-        let replies = self.apply_batch(index, commands)?;
-        self.commit_batch(&finish(replies)?)
-    }
-
-    /// The first half of the default [`apply_transaction`](Self::apply_transaction): begins a
-    /// transaction, applies the commands in order, and returns one reply for each.
-    fn apply_batch(
-        &mut self,
-        _index: u64,
-        _commands: Vec<Self::Command>,
-    ) -> Result<Vec<Self::Reply>, BoxError> {
-        Err("it implements neither `apply_transaction` nor `apply_batch`".into())
-    }
-
-    /// The second half of the default [`apply_transaction`](Self::apply_transaction): stores the
-    /// [`Commit`] in the open transaction, and commits.
-    fn commit_batch(&mut self, _commit: &Commit) -> Result<(), BoxError> {
-        Err("it implements neither `apply_transaction` nor `commit_batch`".into())
-    }
-
-    /// The bytes that were last stored for this client from [`Commit::replies`]; `None` if there
-    /// are none.
-    fn stored_reply(&self, client: u64) -> Result<Option<Vec<u8>>, BoxError>;
+    /// divide the log into different batches, so each command must see the writes of the earlier
+    /// commands in its batch.
+    fn apply_transaction(&mut self, batch: Batch<Self>) -> Result<(), BoxError>;
 
     /// Makes all commits so far survive a power failure. The node then drops the log that led to
     /// them.
     fn sync_commits(&mut self) -> Result<(), BoxError>;
 
-    /// A view for a new or lagging node, a backup or a comparison. It must contain all replicated
-    /// data and all [stored replies](Self::stored_reply). It need not contain the position.
+    /// A [view](crate::view()) for a new or lagging node, a backup or a comparison. It must contain
+    /// all replicated data and all records of [`Key::Reply`]. It need not contain the position.
     ///
     /// The view must show the moment of this call, whatever is committed later. So begin a read
     /// transaction here, and not in [`StateView::write_to`]. Commands wait for this call, so leave
     /// the copying to the view. An error or a panic fails only this copy.
     fn state_view(&mut self) -> Result<Box<dyn StateView>, BoxError>;
 
-    /// Replaces all data and all stored replies with what a view has written, and stores `position`
-    /// for [`applied_position`](Self::applied_position). Rows that the view lacks must be deleted.
-    /// A crash must leave the old state with its position, or the new state with `position`.
-    fn install_snapshot(
-        &mut self,
-        position: Position,
-        snapshot: &mut dyn Read,
-    ) -> Result<(), BoxError>;
+    /// Replaces all data and all records with what a view has written, and stores `position` under
+    /// [`Key::Position`]. Rows that the view lacks must be deleted. A crash must leave the old
+    /// state with its position, or the new state with `position`.
+    fn install_snapshot(&mut self, position: &[u8], view: &mut dyn Read) -> Result<(), BoxError>;
 }
 
-/// A state at one moment. Another thread uses it while commands are applied.
-pub trait StateView: Send + 'static {
-    /// Writes the state, for [`DiskStateMachine::install_snapshot`].
-    fn write_to(&mut self, out: &mut dyn Write) -> Result<(), BoxError>;
+/// The key of a record that the node keeps in a [`DiskStateMachine`]. It is displayed as `position`
+/// or `reply/CLIENT`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Key {
+    /// The cluster that the files belong to, and their place in its log. Commands up to that place
+    /// are not applied again. The length of this record varies.
+    Position,
+    /// The last reply to this client of [`Node::propose_once`](crate::Node::propose_once).
+    Reply(u64),
+}
 
-    /// The exact number of bytes that [`write_to`](Self::write_to) will write, if it is known.
+impl fmt::Display for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Key::Position => f.write_str("position"),
+            Key::Reply(client) => write!(f, "reply/{client}"),
+        }
+    }
+}
+
+/// Each key with the bytes to store, or with `None` to delete its record.
+pub(crate) type Records = Vec<(Key, Option<Vec<u8>>)>;
+
+/// The commands of one transaction.
+#[must_use = "call `run`"]
+pub struct Batch<'a, S: DiskStateMachine> {
+    pub(crate) commands: Vec<S::Command>,
+    /// Takes one reply for each command.
+    pub(crate) finish: Box<dyn FnOnce(Vec<S::Reply>) -> Records + 'a>,
+}
+
+impl<'a, S: DiskStateMachine> Batch<'a, S> {
+    pub(crate) fn new(
+        commands: Vec<S::Command>,
+        finish: impl FnOnce(Vec<S::Reply>) -> Records + 'a,
+    ) -> Self {
+        Batch { commands, finish: Box::new(finish) }
+    }
+
+    /// Calls `apply` with each command in order. Returns the records for the same transaction: each
+    /// key with the bytes to store, or with `None` to delete its record.
     ///
-    /// A view with a size is streamed to a peer: it needs no disk space on the sender, and stays
-    /// open until the transfer ends. Any other view is first written to the data directory.
-    fn size(&self) -> Option<u64> {
-        None
-    }
-
-    /// Writes bytes that are equal for equal states, for
-    /// [`Node::compare_states`](crate::Node::compare_states). Override it if those of
-    /// [`write_to`](Self::write_to) are not.
-    fn write_comparable(&mut self, out: &mut dyn Write) -> Result<(), BoxError> {
-        self.write_to(out)
-    }
-}
-
-impl StateView for Vec<u8> {
-    fn write_to(&mut self, out: &mut dyn Write) -> Result<(), BoxError> {
-        Ok(out.write_all(self)?)
-    }
-
-    fn size(&self) -> Option<u64> {
-        Some(self.len() as u64)
+    /// # Errors
+    /// The first error of `apply`.
+    pub fn run(
+        self,
+        mut apply: impl FnMut(S::Command) -> Result<S::Reply, BoxError>,
+    ) -> Result<Records, BoxError> {
+        let mut replies = Vec::with_capacity(self.commands.len());
+        for command in self.commands {
+            replies.push(apply(command)?);
+        }
+        Ok((self.finish)(replies))
     }
 }
 
-/// What a state machine stores together with the effects of a batch.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Commit {
-    /// For [`DiskStateMachine::applied_position`].
-    pub position: Position,
-    /// For [`DiskStateMachine::stored_reply`]: clients of
-    /// [`Node::propose_once`](crate::Node::propose_once), each with the bytes to store, or with
-    /// `None` to delete them.
-    pub replies: Vec<(u64, Option<Vec<u8>>)>,
-}
-
-/// A place in the log of one cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Position {
-    pub(crate) index: u64,
-    /// The number of the proposal within the entry at `index`, from 0.
-    pub(crate) part: u64,
-    /// A digest of the proposal's ID. It reveals a log that has another proposal at this place.
-    pub(crate) digest: u64,
-}
-
-impl Position {
-    /// The position of files that hold a cluster's initial state. It is after the default position
-    /// of files that belong to no cluster, and before every command.
-    pub(crate) const INITIAL: Position = Position { index: 0, part: 1, digest: 0 };
-
-    /// The index of the log's entry.
-    #[must_use]
-    pub fn index(self) -> u64 {
-        self.index
-    }
-
-    /// Encodes the position for storage.
-    #[must_use]
-    pub fn to_bytes(self) -> [u8; 24] {
-        let numbers = [self.index, self.part, self.digest].map(u64::to_be_bytes);
-        std::array::from_fn(|at| numbers[at / 8][at % 8])
-    }
-
-    /// Decodes the result of `to_bytes`.
-    #[must_use]
-    pub fn from_bytes(bytes: [u8; 24]) -> Position {
-        let [index, part, digest] =
-            std::array::from_fn(|at| u64::from_be_bytes(bytes.as_chunks().0[at]));
-        Position { index, part, digest }
-    }
-
-    /// The key that orders positions as the log does. Unlike `==`, it ignores the digest.
-    pub(crate) fn order(self) -> (u64, u64) {
-        (self.index, self.part)
+impl<S: DiskStateMachine> fmt::Debug for Batch<'_, S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Batch").field("commands", &self.commands.len()).finish_non_exhaustive()
     }
 }
 

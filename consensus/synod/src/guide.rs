@@ -6,13 +6,14 @@
 //! [job queue]: #in-the-repository
 //! [replicated SQL]: #in-the-repository
 //! [two groups on one HTTP port]: #in-the-repository
-//! [One founder's value]: crate::Node::start
+//! [the initial state]: crate::Config::create_new
 //! [The simulator]: #in-the-repository
 //! [includes the wait for a slow state machine]: crate::Config::request_timeout
 //! [State on disk]: #in-the-repository
 //! [replaces itself]: crate::Config::auto_replace
 //! [The reference]: #in-the-repository
 //! [changing your types]: #in-the-repository
+//! [a protocol of your own]: crate::protocol
 //!
 #![doc = include_str!("../GUIDE.md")]
 //!

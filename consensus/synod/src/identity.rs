@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use synod_core::{Members, NodeId, Order, ProtocolType};
 use synod_net::{Address, Identity, PeerSecurity};
@@ -17,10 +18,11 @@ use tokio::sync::oneshot;
 
 use crate::config::{Launch, cluster_id, founders_digest};
 use crate::directory::{self, NodeFile};
-use crate::failures::unusable;
 use crate::refusals::{describe_obstacle, describe_refusal};
+use crate::state::founding::Creator;
 use crate::state::origin::Origin;
-use crate::{BoxError, Config, DiskStateMachine, Error, ErrorKind, Position, peer_port};
+use crate::state::position::{Position, PositionRecord};
+use crate::{BoxError, Cause, Config, DiskStateMachine, StartError, Stop, peer_port};
 use synod_engine::joining::inquiry::{Differences, Inquiry, Process, Topic};
 use synod_engine::joining::page::{CLUSTER_PAGE, ListedMember, Page};
 use synod_engine::joining::remote;
@@ -29,13 +31,17 @@ use synod_engine::{self as engine, ArrivalPort, entropy};
 /// Generated IDs have this many bits, so that they survive as numbers in JSON.
 const ID_BITS: u32 = 53;
 
+/// How long a founder without data waits for a running member. The wait ends with an error, because
+/// a program may show no log, and its author may have forgotten `create_new`.
+const CREATOR_WAIT_MAX: Duration = Duration::from_secs(60);
+
 /// What the state machine holds before the node's first start.
 pub(crate) fn inspect<S: DiskStateMachine>(machine: &S) -> Result<StateFiles, BoxError> {
-    let position = machine.applied_position()?;
+    let position = PositionRecord::read(machine)?.position;
     if position.index > 0 {
         return Ok(StateFiles::Replicated);
     }
-    let is_own = position == Position::default() && machine.has_data()? == Some(true);
+    let is_own = position == Position::default() && machine.has_data()?;
     Ok(if is_own { StateFiles::OwnData } else { StateFiles::New })
 }
 
@@ -44,72 +50,80 @@ pub(crate) async fn resolve(
     protocol: &'static ProtocolType,
     config: Config,
     inspect: impl Fn() -> Result<StateFiles, BoxError> + Send + 'static,
-) -> Result<Config, Error> {
-    let no_thread =
-        |error| Error::Start(ErrorKind::Retry.caused_by("cannot start a thread", error));
+) -> Result<Config, StartError> {
     let (mut sender, resolved) = oneshot::channel();
     // The caller's runtime may not be Tokio, and must not wait for the disk.
     let work = move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let outcome = runtime.map_err(no_thread).and_then(|runtime| {
+        let outcome = runtime.map_err(StartError::no_thread).and_then(|runtime| {
             runtime.block_on(async {
                 tokio::select! {
                     found = find(protocol, config, inspect) => found,
-                    () = sender.closed() => Err(Error::start("the start was cancelled")),
+                    () = sender.closed() => Err(Stop::ShutDown.into()),
                 }
             })
         });
         // The runtime is dropped by now, so the port can be bound again.
         let _ = sender.send(outcome);
     };
-    std::thread::Builder::new().name("synod-join".to_owned()).spawn(work).map_err(no_thread)?;
-    resolved.await.map_err(|_| Error::start("its thread has panicked"))?
+    std::thread::Builder::new()
+        .name("synod-join".to_owned())
+        .spawn(work)
+        .map_err(StartError::no_thread)?;
+    resolved.await.map_err(|_| Stop::Other { cause: Cause::text("its thread has panicked") })?
 }
 
 async fn find(
     protocol: &'static ProtocolType,
     configured: Config,
     inspect: impl Fn() -> Result<StateFiles, BoxError>,
-) -> Result<Config, Error> {
+) -> Result<Config, StartError> {
     check_protocol(protocol, &configured)?;
-    // A wrong configuration must leave no directory behind.
-    request(protocol, &configured)?;
     let path = &configured.data_dir;
+    // A wrong configuration must leave no directory behind.
+    if !directory::has_node_file(path) {
+        request(protocol, &configured)?;
+    }
     // The lock keeps a second process from applying for the same directory.
-    let disk = RealDisk::open(path).map_err(Error::of_log)?;
+    let disk = RealDisk::open(path).map_err(StartError::of_log)?;
     loop {
         let mut config = configured.clone();
-        let stored = NodeFile::load(path).map_err(Error::Start)?;
+        let stored = NodeFile::load(path)?;
         if let Some(file) = &stored {
             config = with_stored_identity(config, file)?;
             let expected = NodeFile::new(&config, protocol.properties.name)?;
-            expected.check_same(file, path).map_err(Error::Start)?;
+            expected.check_same(file, path)?;
         }
         let contents = examine(&config, &disk, stored.as_ref())?;
         let files = match contents {
             Contents::Member { .. } => StateFiles::New,
-            _ => inspect().map_err(|error| {
-                Error::Start(ErrorKind::Application.caused_by("cannot inspect its files", error))
+            _ => inspect().map_err(|error| Stop::Machine {
+                cause: Cause::new("cannot inspect the state machine", error),
             })?,
         };
         let (step, page) =
             decide(protocol, &config, Some(&disk), contents, files, stored.as_ref()).await??;
-        config.launch.state = match (step, page) {
+        let creator = stored.map_or(Creator::Leader, |file| file.creator);
+        config.launch = match (step, page) {
             (Step::Resume, _) if config.is_forced => {
                 tracing::warn!(
                     "ignoring `force_new_cluster`, because the last start had it too; remove it. \
                      For a second recovery, first start once without it"
                 );
-                DirectoryState::Used
+                Launch::new(DirectoryState::Used, creator)
             }
-            (Step::Resume, _) => DirectoryState::Used,
-            (Step::Force, _) => DirectoryState::Forced,
-            (Step::Create, _) => DirectoryState::New,
-            (Step::Restore(_), _) => DirectoryState::Restored,
+            (Step::Resume, _) => Launch::new(DirectoryState::Used, creator),
+            (Step::Force, _) => Launch::new(DirectoryState::Forced, Creator::Me),
+            (Step::Create, _) => Launch {
+                has_import: files == StateFiles::OwnData,
+                ..Launch::new(DirectoryState::New, Creator::Me)
+            },
+            (Step::Restore(_), _) => Launch::new(DirectoryState::Restored, Creator::Leader),
             (Step::Enter { id, .. }, Some(page)) => {
                 // The old files move only after the admission: without a working cluster, they may
                 // be all that there is to recover from.
-                directory::set_aside(path, id).map_err(|error| unusable(path, error))?;
+                directory::set_aside(path, id)
+                    .map_err(|error| StartError::unusable(path, error))?;
                 return as_member_of(config, id, &page);
             }
             (Step::RebuildIdentity(_), page) => {
@@ -127,7 +141,7 @@ pub(crate) async fn may_await_copy(
     protocol: &'static ProtocolType,
     config: &Config,
     file: &NodeFile,
-) -> Result<bool, Error> {
+) -> Result<bool, StartError> {
     Ok(decide(protocol, config, None, Contents::LostState, StateFiles::New, Some(file))
         .await?
         .is_ok())
@@ -135,10 +149,10 @@ pub(crate) async fn may_await_copy(
 
 /// Refuses protocols under which nodes may apply commands in different orders, or must distrust
 /// their peers.
-fn check_protocol(protocol: &ProtocolType, config: &Config) -> Result<(), Error> {
+fn check_protocol(protocol: &ProtocolType, config: &Config) -> Result<(), StartError> {
     let properties = &protocol.properties;
     if (config.replaces_itself || config.accepts_joins) && !manages_members(properties) {
-        return Err(Error::start(format!(
+        return Err(StartError::config(format!(
             "`auto_replace` and `accept_joins` need a leader that can change the members, which {} \
              does not have",
             properties.name
@@ -147,15 +161,19 @@ fn check_protocol(protocol: &ProtocolType, config: &Config) -> Result<(), Error>
     if properties.order == Order::Total && properties.has_one_order && properties.peers_are_honest {
         return Ok(());
     }
-    Err(Error::start(format!(
+    Err(StartError::config(format!(
         "{} is not a crash-tolerant protocol with one final order",
         properties.name
     )))
 }
 
 /// Takes the ID that an earlier start with this configuration has got.
-fn with_stored_identity(config: Config, file: &NodeFile) -> Result<Config, Error> {
+fn with_stored_identity(mut config: Config, file: &NodeFile) -> Result<Config, StartError> {
     if config.contacts.is_none() {
+        // An added member may start with the list of founders, which its directory may lack.
+        if !config.is_founder() {
+            config.joined_at = file.known_addresses().get(&file.id).map(Address::authority);
+        }
         if file.configured_id != Some(config.id) {
             return Ok(config);
         }
@@ -163,18 +181,22 @@ fn with_stored_identity(config: Config, file: &NodeFile) -> Result<Config, Error
         return config.with_identity(file.id, founders);
     }
     if file.founders.is_empty() {
-        return Err(Error::start(format!(
+        return Err(StartError::config(format!(
             "{} was written by a release that did not store the founders; start it once with \
-             `Config::new`",
+             `Config::new`, its ID and the founders",
             config.data_dir.display()
         )));
     }
     config.with_identity(file.id, file.founders.clone())
 }
 
-fn examine(config: &Config, disk: &RealDisk, stored: Option<&NodeFile>) -> Result<Contents, Error> {
+fn examine(
+    config: &Config,
+    disk: &RealDisk,
+    stored: Option<&NodeFile>,
+) -> Result<Contents, StartError> {
     let path = &config.data_dir;
-    let has_log = synod_wal::has_log(disk).map_err(|error| unusable(path, error))?;
+    let has_log = synod_wal::has_log(disk).map_err(|error| StartError::unusable(path, error))?;
     Ok(match stored {
         Some(file) if has_log => Contents::Member {
             is_restored: file.is_restored,
@@ -190,14 +212,14 @@ fn examine(config: &Config, disk: &RealDisk, stored: Option<&NodeFile>) -> Resul
 }
 
 /// The founders at their original addresses. A new node of `Config::join` knows none yet.
-fn known_founders(config: &Config) -> Result<BTreeMap<u64, Address>, Error> {
+fn known_founders(config: &Config) -> Result<BTreeMap<u64, Address>, StartError> {
     if config.id == 0 && config.contacts.is_some() {
         return Ok(BTreeMap::new());
     }
     Ok(config.addresses()?.0)
 }
 
-fn request(protocol: &ProtocolType, config: &Config) -> Result<Request, Error> {
+fn request(protocol: &ProtocolType, config: &Config) -> Result<Request, StartError> {
     let founders = known_founders(config)?;
     let identity = LoneFounder {
         id: NodeId(config.id),
@@ -207,23 +229,29 @@ fn request(protocol: &ProtocolType, config: &Config) -> Result<Request, Error> {
         name: 0,
     };
     let applicant = NodeId((entropy() >> (u64::BITS - ID_BITS)).max(1));
-    let is_founder = founders.contains_key(&config.id);
-    let applies = config.contacts.is_some() || (config.replaces_itself && !is_founder);
-    let entry = if applies { Entry::Apply } else { Entry::Found };
+    let is_founder = config.is_founder();
     let request_timeout = config.settings()?.request_timeout;
+    let (entry, patience) = match (config.creates, is_founder && config.contacts.is_none()) {
+        (true, _) if config.contacts.is_some() => {
+            return Err(StartError::config("`create_new` cannot be used with `Config::join`"));
+        }
+        (true, _) => (Entry::Create, CREATOR_WAIT_MAX),
+        (false, true) => (Entry::AwaitCreator, CREATOR_WAIT_MAX),
+        (false, false) => (Entry::Apply, request_timeout),
+    };
     let alone = Members::of([applicant]);
     Ok(Request {
         force: if config.is_forced { Force::Member } else { Force::No },
         restore: if config.backup.is_some() && is_founder { Restore::File } else { Restore::No },
         replaces_itself: config.replaces_itself,
         can_continue_alone: engine::can_continue_alone(protocol, applicant, &alone),
-        patience: (!config.replaces_itself).then_some(request_timeout),
+        patience: (!config.replaces_itself).then_some(patience),
         ..Request::new(identity, applicant, entry)
     })
 }
 
 /// The last step of a start, with the description that it names; or the refusal.
-type Verdict = Result<(Step, Option<Page>), Error>;
+type Verdict = Result<(Step, Option<Page>), StartError>;
 
 /// Asks the peers until the start is decided. Fails if they cannot be asked. A forced start also
 /// asks the witness that `disk` records.
@@ -234,12 +262,13 @@ async fn decide(
     contents: Contents,
     files: StateFiles,
     stored: Option<&NodeFile>,
-) -> Result<Verdict, Error> {
+) -> Result<Verdict, StartError> {
     let start = Start::new(contents, files, request(protocol, config)?);
     let own = config.own_address()?;
     let founders = known_founders(config)?;
     let security = peer_port::security(config)?;
     let listed = listed_peers(config, &start, stored)?;
+    config.check_exposure(&listed)?;
     let mut port = None;
     if start.is_applicant() || (!start.has_member() && listed.is_empty()) {
         port = Some(open_port(protocol, config, &start, &listed, &security).await?);
@@ -257,13 +286,14 @@ async fn decide(
         topic: if needs_members { Topic::Cluster } else { Topic::OwnId },
         compare: &|page| Differences {
             is_incompatible: check(page).is_err(),
-            has_other_token: false,
+            has_other_token: page.cluster
+                != cluster_id(&config.cluster_name, &by_id(&page.founders)),
         },
     };
     let watches_holder = start.forces() && stored.is_some() && !config.witness.ignores_holder;
     let mut inquiry = Inquiry::new(start, process);
     if watches_holder && let Some(disk) = disk {
-        inquiry.watch_holder(disk, config.witness.open(protocol).map_err(Error::start)?);
+        inquiry.watch_holder(disk, config.witness.open(protocol).map_err(StartError::config)?);
     }
     let verdict = loop {
         match inquiry.next_step().await {
@@ -298,14 +328,14 @@ fn listed_peers(
     config: &Config,
     start: &Start,
     stored: Option<&NodeFile>,
-) -> Result<Vec<Address>, Error> {
+) -> Result<Vec<Address>, StartError> {
     let mut members = BTreeMap::new();
     let mut listed = Vec::new();
     // A member knows better than its configuration who its peers are.
     if !start.has_member() {
         members = known_founders(config)?;
         for contact in config.contacts.iter().flatten() {
-            listed.push(config.url(contact).map_err(Error::Start)?);
+            listed.push(config.url(contact).map_err(StartError::config)?);
         }
     }
     members.extend(stored.map(NodeFile::known_addresses).unwrap_or_default());
@@ -324,7 +354,7 @@ async fn open_port(
     start: &Start,
     listed: &[Address],
     security: &Arc<PeerSecurity>,
-) -> Result<ArrivalPort, Error> {
+) -> Result<ArrivalPort, StartError> {
     let own = config.own_address()?;
     let identity = Identity {
         me: start.request().applicant,
@@ -344,10 +374,12 @@ async fn open_port(
 }
 
 /// The configuration of the member `id` of the described cluster, on a new directory.
-fn as_member_of(config: Config, id: NodeId, page: &Page) -> Result<Config, Error> {
+fn as_member_of(config: Config, id: NodeId, page: &Page) -> Result<Config, StartError> {
     let founders = by_id(&page.founders).into_iter().map(|(id, url)| (id, url.authority()));
+    config.check_exposure(&Vec::from_iter(by_id(&page.members).into_values()))?;
     let mut config = config.with_identity(id.0, founders.collect())?;
-    config.launch = Launch { state: DirectoryState::New, members: Some(by_id(&page.members)) };
+    let members = Some(by_id(&page.members));
+    config.launch = Launch { members, ..Launch::new(DirectoryState::New, Creator::Another) };
     Ok(config)
 }
 
@@ -356,14 +388,14 @@ fn rebuild_file(
     protocol: &ProtocolType,
     mut config: Config,
     page: Option<&Page>,
-) -> Result<(), Error> {
+) -> Result<(), StartError> {
     let path = config.data_dir.clone();
     let mut origin = None;
     if let (Some(page), Some(owner)) = (page, directory::log_owner(&path)) {
         // After a join or a replacement, only the address shows that the log is this node's.
         let here = page.member_at(&[config.own_address()?]).map(|member| member.id).or(page.alias);
         if owner.node.0 != config.id && here != Some(owner.node) {
-            return Err(Error::start(format!(
+            return Err(StartError::config(format!(
                 "{} has the log of node {}, which is not the member at this node's address; check \
                  the path, or move the directory away",
                 path.display(),
@@ -376,7 +408,8 @@ fn rebuild_file(
     let mut file = NodeFile::new(&config, protocol.properties.name)?;
     file.is_restored = config.backup.is_some();
     file.origin = origin;
-    file.save(&path).map_err(|error| unusable(&path, error))?;
+    file.creator = Creator::Leader;
+    file.save(&path).map_err(|error| StartError::unusable(&path, error))?;
     tracing::warn!(
         directory = %path.display(),
         "node.json and its copy are damaged or missing; rebuilt them from the log"
@@ -395,7 +428,7 @@ fn check_cluster(
     config: &Config,
     founders: &BTreeMap<u64, Address>,
     page: &Page,
-) -> Result<(), Error> {
+) -> Result<(), StartError> {
     let theirs = by_id(&page.founders);
     let difference = if page.protocol != protocol.properties.name {
         format!("uses {}, not {}", page.protocol, protocol.properties.name)
@@ -406,5 +439,7 @@ fn check_cluster(
     } else {
         return Ok(());
     };
-    Err(Error::start(format!("the cluster that answers, founded by {theirs:?}, {difference}")))
+    Err(StartError::config(format!(
+        "the cluster that answers, founded by {theirs:?}, {difference}"
+    )))
 }

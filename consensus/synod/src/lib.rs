@@ -24,22 +24,13 @@
 //!         self.value = self.value.saturating_add(amount);
 //!         self.value
 //!     }
-//!
-//!     fn snapshot(&self) -> Vec<u8> {
-//!         synod::encode(self)
-//!     }
-//!
-//!     fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
-//!         *self = synod::decode(snapshot)?;
-//!         Ok(())
-//!     }
 //! }
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), BoxError> {
 //! # let directory = tempfile::tempdir()?;
 //! # let address = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
-//! let config = Config::new(1, directory.path(), [(1, address)]);
+//! let config = Config::new(1, directory.path(), [(1, address)]).create_new(true);
 //! let node = Node::start(config, Counter::default()).await?;
 //! node.propose(Add(1)).await?;
 //! assert_eq!(node.read(|counter| counter.value).await?, 1);
@@ -63,8 +54,6 @@ mod directory;
 mod disk_machine;
 mod encoding;
 mod error;
-mod error_sources;
-mod failures;
 // Its code blocks are excerpts, which the tests of `examples/own-port` compile.
 #[cfg(all(doc, not(doctest)))]
 pub mod guide;
@@ -74,19 +63,22 @@ mod node;
 mod peer_port;
 pub mod protocol;
 mod refusals;
+mod request_id;
 mod running;
 #[cfg(feature = "sim")]
 pub mod sim;
 mod start;
 mod state;
 mod transport;
+mod view;
 pub mod witness;
 
 pub use config::Config;
-pub use disk_machine::{Commit, DiskStateMachine, Position, StateView};
+pub use disk_machine::{Batch, DiskStateMachine, Key};
 pub use encoding::{decode, encode};
-pub use error::{BoxError, Error, ErrorKind};
+pub use error::{BoxError, Cause, Error, Refusal, StartError, Stop};
 pub use machine::StateMachine;
 pub use node::{Comparison, Follower, Member, Node, Status, StatusChanges, WitnessStatus};
-pub use state::sessions::RequestId;
+pub use request_id::{ParseRequestIdError, RequestId};
 pub use transport::Transport;
+pub use view::{StateView, rows, view, write_row};

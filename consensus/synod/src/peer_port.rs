@@ -8,7 +8,7 @@ use std::time::Duration;
 use synod_net::{Address, Identity, Listener, PeerListener, PeerSecurity, connect};
 use tokio::net::TcpListener;
 
-use crate::{Config, Error, ErrorKind};
+use crate::{Cause, Config, StartError};
 use synod_engine::joining::question::{Outcome, QUESTION_STEP_MAX, RETRY, fetch};
 use synod_engine::{ArrivalPort, entropy};
 
@@ -17,16 +17,16 @@ use synod_engine::{ArrivalPort, entropy};
 const SELF_TEST_MAX: Duration = Duration::from_secs(5);
 
 /// Opens the certificates, or selects the application's transport.
-pub(crate) fn security(config: &Config) -> Result<Arc<PeerSecurity>, Error> {
+pub(crate) fn security(config: &Config) -> Result<Arc<PeerSecurity>, StartError> {
     let Some(transport) = &config.transport else {
         let opened = PeerSecurity::open(&config.tls.clone().unwrap_or_default());
-        let failed = |error| Error::Start(ErrorKind::Never.caused_by("cannot use TLS", error));
+        let failed = |error| StartError::Config { cause: Cause::new("cannot use TLS", error) };
         let security = opened.map_err(failed)?;
         // A cluster that has run without TLS has stored its addresses with http://.
         return Ok(Arc::new(if config.tls.is_some() { security.tls_only() } else { security }));
     };
     if config.tls.is_some() || config.listen.is_some() {
-        return Err(Error::start(
+        return Err(StartError::config(
             "`tls` and `listen` configure the node's own port, and cannot be used with `transport`",
         ));
     }
@@ -35,7 +35,10 @@ pub(crate) fn security(config: &Config) -> Result<Arc<PeerSecurity>, Error> {
 
 /// Binds the peer port: at `config.listen` if that is set, and otherwise at the node's own address.
 /// With the application's transport there is no such port.
-pub(crate) async fn listen(config: &Config, own: &Address) -> Result<Vec<PeerListener>, Error> {
+pub(crate) async fn listen(
+    config: &Config,
+    own: &Address,
+) -> Result<Vec<PeerListener>, StartError> {
     if config.transport.is_some() {
         return Ok(Vec::new());
     }
@@ -46,9 +49,8 @@ pub(crate) async fn listen(config: &Config, own: &Address) -> Result<Vec<PeerLis
     };
     let listener = sockets.and_then(|sockets| listen_at_first(&sockets));
     let listener = listener.map_err(|error| {
-        let is_in_use = error.kind() == io::ErrorKind::AddrInUse;
-        let kind = if is_in_use { ErrorKind::Retry } else { ErrorKind::Never };
-        Error::Start(kind.caused_by(format!("cannot listen on {shown}"), error))
+        let cause = Cause::new(format_args!("cannot listen on {shown}"), error);
+        StartError::Listen { address: shown, cause }
     })?;
     Ok(vec![PeerListener { listener: Listener::Tcp(listener), is_tls: config.tls.is_some() }])
 }
@@ -73,7 +75,7 @@ pub(crate) async fn check_reachable(
     config: &Config,
     identity: &Identity,
     own: &Address,
-) -> Result<(), Error> {
+) -> Result<(), StartError> {
     if config.transport.is_none() {
         return Ok(());
     }
@@ -94,7 +96,7 @@ pub(crate) async fn check_reachable(
             Outcome::Absent(why) | Outcome::Unknown(why) => why,
         };
         if began.elapsed() >= SELF_TEST_MAX {
-            return Err(Error::start(format!(
+            return Err(StartError::config(format!(
                 "this node cannot reach itself at {} through its transport ({why}); pass \
                  connections to `Transport::accept` before you call `Node::start`",
                 own.authority()

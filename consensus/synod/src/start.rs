@@ -15,15 +15,16 @@ use synod_wal::{Log, RealDisk};
 use crate::config::{cluster_id, founders_digest};
 use crate::directory::NodeFile;
 use crate::disk_machine::Storage;
-use crate::failures::{data_lost, describe_stop, unusable, with_remedy};
+use crate::running::import;
 use crate::running::peer_pages::PeerPages;
 use crate::running::service::Library;
 use crate::running::shared::Shared;
 use crate::running::state_files;
 use crate::state::applier::missing_files;
 use crate::state::origin::Origin;
+use crate::state::position::Position;
 use crate::state::replicated::Replicated;
-use crate::{Error, ErrorKind, Position, backup, identity, peer_port};
+use crate::{Cause, StartError, Stop, backup, identity, peer_port};
 use synod_engine::{
     self as engine, Directory, DirectoryError, DirectoryState, OpenedDirectory, Parts, Settings,
 };
@@ -32,15 +33,17 @@ use synod_engine::{
 const SLOW_APPLY: Duration = Duration::from_millis(100);
 
 /// Opens the node, and returns its event loop. `position` is the last command in the state
-/// machine's own files; its index is 0 if they are new, or if the state is in memory.
+/// machine's own files; its index is 0 if they are new, or if the state is in memory. `import` is
+/// the snapshot with which the node creates its cluster, if that holds data.
 pub(crate) async fn open(
     protocol: &'static ProtocolType,
     shared: &Arc<Shared>,
     machine: Replicated,
     position: Position,
-) -> Result<impl Future<Output = Result<(), engine::Error>> + use<>, Error> {
+    import: Option<&[u8]>,
+) -> Result<impl Future<Output = Result<(), engine::Error>> + use<>, StartError> {
     let Shared { config, engine, application, .. } = &**shared;
-    let witness_stores = config.witness.open(protocol).map_err(Error::start)?;
+    let witness_stores = config.witness.open(protocol).map_err(StartError::config)?;
     let (founders, _) = config.addresses()?;
     let own = config.own_address()?;
     let mut settings = config.settings()?;
@@ -59,16 +62,22 @@ pub(crate) async fn open(
     let directory = &config.data_dir;
     let cluster = cluster_id(&config.cluster_name, &founders);
 
-    let disk = Arc::new(RealDisk::open(directory).map_err(Error::of_log)?);
+    let disk = Arc::new(RealDisk::open(directory).map_err(StartError::of_log)?);
     for warning in disk.warnings() {
         tracing::warn!("{warning}");
     }
     let state = config.launch.state;
-    let stored_file = NodeFile::load(directory).map_err(Error::Start)?;
+    let stored_file = NodeFile::load(directory)?;
     // The directory was not locked for a moment after the decision.
     if stored_file.is_some() != matches!(state, DirectoryState::Used | DirectoryState::Forced) {
         let why = format!("another process has changed {} during the start", directory.display());
-        return Err(Error::Start(ErrorKind::Retry.label(why)));
+        return Err(StartError::Locked { cause: Cause::text(why) });
+    }
+    // A new node takes its port before it stores anything, so that a start with `create_new` can be
+    // repeated. Any other node would leave its peers' questions unanswered while it opens its log.
+    let mut listeners = None;
+    if stored_file.is_none() {
+        listeners = Some(peer_port::listen(config, &own).await?);
     }
     let identity = synod_net::Identity {
         me: id,
@@ -87,12 +96,12 @@ pub(crate) async fn open(
     if let (DirectoryState::Restored, Some(path)) = (state, &config.backup) {
         backup::restore(protocol, path, disk.clone(), log_identity, &members).map_err(|error| {
             let what = format!("cannot restore {}", path.display());
-            Error::Start(ErrorKind::Never.caused_by(what, error))
+            StartError::Config { cause: Cause::new(what, error) }
         })?;
     }
     if state != DirectoryState::Forced {
         let noted = ForcedRecovery::note_request(&*disk, config.is_forced);
-        noted.map_err(|error| unusable(directory, error))?;
+        noted.map_err(|error| StartError::unusable(directory, error))?;
     }
     let locked = Directory {
         disk,
@@ -103,23 +112,28 @@ pub(crate) async fn open(
     };
     let OpenedDirectory { mut log, applied, mut found, mut run } =
         locked.open(protocol, |_| ()).map_err(|error| match error {
-            DirectoryError::LostLog => data_lost(config.id, &config.data_dir),
-            DirectoryError::Run(RunError::Excluded(why)) => Error::Start(with_remedy(why)),
-            DirectoryError::Log(error) => Error::of_log(error),
-            DirectoryError::Io(_, source) | DirectoryError::Run(RunError::Io { source, .. }) => {
-                unusable(directory, source)
+            DirectoryError::LostLog => {
+                StartError::DataLost { id: config.id, directory: directory.clone() }
             }
-            DirectoryError::Record(error) => Error::Start(describe_stop(error)),
+            DirectoryError::Run(RunError::Excluded(why)) => Stop::of_exclusion(why).into(),
+            DirectoryError::Log(error) => StartError::of_log(error),
+            DirectoryError::Io(_, source) | DirectoryError::Run(RunError::Io { source, .. }) => {
+                StartError::unusable(directory, source)
+            }
+            DirectoryError::Record(error) => Stop::of_engine(error).into(),
         })?;
     let lacks_files =
         application.storage == Storage::Files && state_files::are_missing(position, &found);
     if lacks_files && !identity::may_await_copy(protocol, config, &file).await? {
-        return Err(Error::start(missing_files(application.name)));
+        return Err(Stop::Disk { cause: Cause::text(missing_files(application.name)) }.into());
     }
 
+    if state == DirectoryState::New {
+        import::save(directory, import).map_err(|error| StartError::unusable(directory, error))?;
+    }
     // The number is saved before any command uses it, so that the next run chooses higher ones.
     file.first_number = engine::first_command_number(file.first_number);
-    file.save(directory).map_err(|error| unusable(directory, error))?;
+    file.save(directory).map_err(|error| StartError::unusable(directory, error))?;
 
     let urls = vec![own.to_string()];
     settings.attributes = Some(MemberAttributes {
@@ -137,7 +151,8 @@ pub(crate) async fn open(
     if state == DirectoryState::Forced {
         continue_alone(protocol, &protocol_config, &mut log, &mut found, position)?;
         let dropped = file.peers().addresses.into_keys().filter(|peer| *peer != id).collect();
-        run.record_forced(&*log.disk(), dropped).map_err(|error| unusable(directory, error))?;
+        run.record_forced(&*log.disk(), dropped)
+            .map_err(|error| StartError::unusable(directory, error))?;
     }
     settings.run = Some(run);
     state_files::check_not_ahead(protocol, &protocol_config, &found, position)?;
@@ -155,9 +170,13 @@ pub(crate) async fn open(
         is_restart: matches!(state, DirectoryState::Used | DirectoryState::Forced),
         is_restored: file.is_restored,
     };
+    let listeners = match listeners {
+        Some(listeners) => listeners,
+        None => peer_port::listen(config, &own).await?,
+    };
     let parts = Parts {
         name: id.0.to_string(),
-        listeners: peer_port::listen(config, &own).await?,
+        listeners,
         identity,
         pages: pages.into_handler(),
         protocol,
@@ -173,7 +192,7 @@ pub(crate) async fn open(
         service: Library::new(shared.clone(), file),
         slow_apply: SLOW_APPLY,
     };
-    engine.start(parts).map_err(|error| Error::Start(describe_stop(error)))
+    engine.start(parts).map_err(|error| Stop::of_engine(error).into())
 }
 
 /// Carries out `force_new_cluster`.
@@ -183,16 +202,16 @@ fn continue_alone(
     log: &mut Log,
     found: &mut Recovered<AnyRecord>,
     position: Position,
-) -> Result<(), Error> {
+) -> Result<(), StartError> {
     // New commands would otherwise get indexes that the state machine has applied already.
     let last_in_log = protocol.open(config, found.clone(), Time::ZERO).status().last;
     if position.index > last_in_log.0 {
-        return Err(Error::start(
+        return Err(StartError::config(
             "the state machine's files are ahead of this node's log; start without \
              `force_new_cluster`, use `backup_stale`, and restore that",
         ));
     }
-    engine::continue_alone(protocol, config, log, found).map_err(Error::of_log)?;
+    engine::continue_alone(protocol, config, log, found).map_err(StartError::of_log)?;
     tracing::warn!(
         "this node continues alone; add nodes with new IDs, and do not use `force_new_cluster` \
          again"

@@ -6,7 +6,7 @@ use synod_net::{SuppliedStream, Supplier};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use crate::error::{BoxError, Error};
+use crate::error::{BoxError, StartError};
 
 /// Your own connections between nodes, for [`Config::transport`](crate::Config::transport). With
 /// it, a node opens no port: it shares the port, the TLS and the authentication of your service.
@@ -79,9 +79,9 @@ impl Transport {
     }
 
     /// Reserves the transport for one node. A second node would take the first one's connections.
-    pub(crate) fn reserve(&self) -> Result<OwnedMutexGuard<()>, Error> {
+    pub(crate) fn reserve(&self) -> Result<OwnedMutexGuard<()>, StartError> {
         self.in_use.clone().try_lock_owned().map_err(|_| {
-            Error::start("another node uses this `Transport`; create one for each node")
+            StartError::config("another node uses this `Transport`; create one for each node")
         })
     }
 }

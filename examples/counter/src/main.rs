@@ -1,20 +1,20 @@
 //! A replicated counter. Start three processes, each in a terminal of its own:
 //!
 //! ```sh
-//! cargo run -- 1 data/1 127.0.0.1:7001 127.0.0.1:7002 127.0.0.1:7003
+//! cargo run -- --create 1 data/1 127.0.0.1:7001 127.0.0.1:7002 127.0.0.1:7003
 //! cargo run -- 2 data/2 127.0.0.1:7001 127.0.0.1:7002 127.0.0.1:7003
 //! cargo run -- 3 data/3 127.0.0.1:7001 127.0.0.1:7002 127.0.0.1:7003
 //! ```
 //!
-//! Type `add 5` or `get` into any of them. Kill them and start them again: the value stays.
+//! Type `add 5` or `get` into any of them. Kill them and start them again, now without
+//! `--create`: the value stays.
 
 use std::process::ExitCode;
 
 use serde::{Deserialize, Serialize};
 use synod::{BoxError, Config, Node, StateMachine};
 
-const USAGE: &str =
-    "usage: counter ID DATA_DIR ADDRESS...  (ID is the position of this node's host:port, from 1)";
+const USAGE: &str = "usage: counter [--create] ID DATA_DIR ADDRESS...  (ID is the position of this node's host:port, from 1)";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Counter {
@@ -32,15 +32,6 @@ impl StateMachine for Counter {
         self.value = self.value.saturating_add(amount);
         self.value
     }
-
-    fn snapshot(&self) -> Vec<u8> {
-        synod::encode(self)
-    }
-
-    fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
-        *self = synod::decode(snapshot)?;
-        Ok(())
-    }
 }
 
 async fn answer(node: &Node<Counter>, line: &str) -> Result<u64, BoxError> {
@@ -52,11 +43,12 @@ async fn answer(node: &Node<Counter>, line: &str) -> Result<u64, BoxError> {
 }
 
 async fn run() -> Result<(), BoxError> {
-    let mut arguments = std::env::args().skip(1);
+    let mut arguments = std::env::args().skip(1).peekable();
+    let creates = arguments.next_if_eq("--create").is_some();
     let id = arguments.next().and_then(|id| id.parse().ok()).ok_or(USAGE)?;
     let data_dir = arguments.next().ok_or(USAGE)?;
-    let node =
-        Node::start(Config::new(id, data_dir, (1..).zip(arguments)), Counter::default()).await?;
+    let config = Config::new(id, data_dir, (1..).zip(arguments)).create_new(creates);
+    let node = Node::start(config, Counter::default()).await?;
     // The node has threads of its own, so this one may block.
     for line in std::io::stdin().lines() {
         match answer(&node, &line?).await {

@@ -8,9 +8,9 @@ use std::process::{Child, Command, Stdio};
 struct Process(Child);
 
 impl Process {
-    fn start(id: usize, directory: &Path, addresses: &[String]) -> Process {
+    fn start(flags: &[&str], id: usize, directory: &Path, addresses: &[String]) -> Process {
         let mut command = Command::new(env!("CARGO_BIN_EXE_counter"));
-        command.arg(id.to_string()).arg(directory.join(id.to_string())).args(addresses);
+        command.args(flags).arg(id.to_string()).arg(directory.join(id.to_string())).args(addresses);
         Process(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap())
     }
 
@@ -46,9 +46,10 @@ fn three_processes_survive_being_killed() {
     let directory = tempfile::tempdir().unwrap();
     let ports = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let addresses = ports.map(|port| port.local_addr().unwrap().to_string());
-    let start = |place: usize| Process::start(place + 1, directory.path(), &addresses);
+    let start = |place: usize| Process::start(&[], place + 1, directory.path(), &addresses);
 
-    let mut processes: Vec<_> = (0..3).map(|place| Some(start(place))).collect();
+    let creator = Process::start(&["--create"], 1, directory.path(), &addresses);
+    let mut processes = Vec::from([creator, start(1), start(2)].map(Some));
     for (round, victim) in (0..6).zip((0..3).cycle()) {
         assert!(processes.iter_mut().flatten().all(|process| process.get() == round));
         processes[victim] = None;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use synod::{BoxError, StateMachine};
+use synod::StateMachine;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Queue {
@@ -92,14 +92,5 @@ impl StateMachine for Queue {
                 _ => Reply::NotClaimed,
             },
         }
-    }
-
-    fn snapshot(&self) -> Vec<u8> {
-        synod::encode(self)
-    }
-
-    fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
-        *self = synod::decode(snapshot)?;
-        Ok(())
     }
 }

@@ -8,7 +8,7 @@ use synod::{BoxError, Config, Node};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-const USAGE: &str = "usage: jobs ID DATA_DIR CLIENT_ADDRESS PEER_ADDRESS...  (ID is the position of this node's peer address, from 1)";
+const USAGE: &str = "usage: jobs [--create] ID DATA_DIR CLIENT_ADDRESS PEER_ADDRESS...  (ID is the position of this node's peer address, from 1)";
 const REQUESTS: &str = "expected `enqueue TEXT`, `claim SECONDS`, `complete ID ATTEMPT` or `stats`";
 const LINE_BYTES_MAX: u64 = 64 << 10;
 
@@ -71,12 +71,13 @@ async fn accept(node: Node<Queue>, listener: TcpListener) {
 }
 
 async fn run() -> Result<(), BoxError> {
-    let mut arguments = std::env::args().skip(1);
+    let mut arguments = std::env::args().skip(1).peekable();
+    let creates = arguments.next_if_eq("--create").is_some();
     let id = arguments.next().and_then(|id| id.parse().ok()).ok_or(USAGE)?;
     let data_dir = arguments.next().ok_or(USAGE)?;
     let listener = TcpListener::bind(arguments.next().ok_or(USAGE)?).await?;
-    let node =
-        Node::start(Config::new(id, data_dir, (1..).zip(arguments)), Queue::default()).await?;
+    let config = Config::new(id, data_dir, (1..).zip(arguments)).create_new(creates);
+    let node = Node::start(config, Queue::default()).await?;
     println!("serving clients on {}", listener.local_addr()?);
     tokio::spawn(accept(node.clone(), listener));
     Ok(node.stopped().await?)

@@ -11,9 +11,10 @@ use jobs::{Command, Queue, Reply};
 use synod::sim::{Failure, FailureKind, Simulation};
 use synod::{BoxError, StateMachine};
 
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 enum Bug {
     /// Claims the first job of a hash set.
+    #[default]
     HashOrder,
     /// Takes the time from the node's clock, and not from the command.
     WallClock,
@@ -25,8 +26,9 @@ enum Bug {
     Panic,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
 struct BuggyQueue {
+    #[serde(skip)]
     bug: Bug,
     queue: Queue,
 }

@@ -18,6 +18,7 @@ impl Server {
     fn start(id: u64, directory: &Path, peers: &[String]) -> Server {
         let mut command = Command::new(env!("CARGO_BIN_EXE_jobs"));
         command
+            .args((id == 1).then_some("--create"))
             .arg(id.to_string())
             .arg(directory.join(id.to_string()))
             .arg("127.0.0.1:0")

@@ -6,8 +6,8 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rusqlite::{Connection, OptionalExtension, Transaction};
-use synod::{BoxError, Commit, DiskStateMachine, Position, StateView};
+use rusqlite::{Connection, OptionalExtension};
+use synod::{Batch, BoxError, DiskStateMachine, Key, StateView};
 
 pub mod sql;
 
@@ -44,18 +44,17 @@ impl Database {
     }
 }
 
-/// Stores the position and the replies of a batch in its transaction.
-fn store(db: &Transaction, commit: &Commit) -> Result<(), BoxError> {
-    for (client, reply) in &commit.replies {
-        let client = *client as i64;
-        match reply {
-            Some(reply) => {
-                db.execute("REPLACE INTO synod_replies VALUES (?, ?)", (client, reply))?
-            }
-            None => db.execute("DELETE FROM synod_replies WHERE client = ?", [client])?,
-        };
-    }
-    db.execute("REPLACE INTO synod_position VALUES (1, ?)", [commit.position.to_bytes()])?;
+/// Stores or deletes one of the node's records.
+fn store(db: &Connection, key: Key, record: Option<&[u8]>) -> Result<(), BoxError> {
+    match (key, record) {
+        (Key::Position, _) => db.execute("REPLACE INTO synod_position VALUES (1, ?)", [record])?,
+        (Key::Reply(client), Some(reply)) => {
+            db.execute("REPLACE INTO synod_replies VALUES (?, ?)", (client as i64, reply))?
+        }
+        (Key::Reply(client), None) => {
+            db.execute("DELETE FROM synod_replies WHERE client = ?", [client as i64])?
+        }
+    };
     Ok(())
 }
 
@@ -63,45 +62,42 @@ impl DiskStateMachine for Database {
     type Command = String;
     type Reply = Result<u64, String>;
 
-    fn applied_position(&self) -> Result<Position, BoxError> {
-        let stored =
-            self.connection.query_row("SELECT position FROM synod_position", [], |row| row.get(0));
-        Ok(stored.optional()?.map(Position::from_bytes).unwrap_or_default())
-    }
-
-    fn has_data(&self) -> Result<Option<bool>, BoxError> {
+    fn has_data(&self) -> Result<bool, BoxError> {
         let query = "SELECT count(*) > 0 FROM sqlite_schema WHERE tbl_name NOT GLOB 'synod_*'";
-        Ok(Some(self.connection.query_row(query, [], |row| row.get(0))?))
+        Ok(self.connection.query_row(query, [], |row| row.get(0))?)
     }
 
-    fn apply_transaction(
-        &mut self,
-        _index: u64,
-        commands: Vec<String>,
-        finish: impl FnOnce(Vec<Self::Reply>) -> Result<Commit, BoxError>,
-    ) -> Result<(), BoxError> {
-        let mut transaction = self.connection.transaction()?;
-        let mut replies: Vec<Self::Reply> = Vec::new();
-        for command in &commands {
-            replies.push(sql::execute(&transaction, command)?);
-            // `OR ROLLBACK` has undone the whole batch, and not only its own command.
-            if transaction.is_autocommit() {
-                drop(transaction);
-                transaction = self.connection.transaction()?;
-                for (earlier, _) in commands.iter().zip(&replies).filter(|(_, reply)| reply.is_ok())
-                {
-                    sql::execute(&transaction, earlier)??;
+    fn record(&self, key: Key) -> Result<Option<Vec<u8>>, BoxError> {
+        let (query, id) = match key {
+            Key::Position => ("SELECT position FROM synod_position WHERE one = ?", 1),
+            Key::Reply(client) => {
+                ("SELECT reply FROM synod_replies WHERE client = ?", client as i64)
+            }
+        };
+        Ok(self.connection.prepare_cached(query)?.query_row([id], |row| row.get(0)).optional()?)
+    }
+
+    fn apply_transaction(&mut self, batch: Batch<Self>) -> Result<(), BoxError> {
+        let db = &self.connection;
+        db.execute_batch("BEGIN")?;
+        let mut done: Vec<String> = Vec::new();
+        let records = batch.run(|command| {
+            let reply = sql::execute(db, &command)?;
+            if reply.is_ok() {
+                done.push(command);
+            } else if db.is_autocommit() {
+                // `OR ROLLBACK` has undone the whole batch, and not only its own command.
+                db.execute_batch("BEGIN")?;
+                for earlier in &done {
+                    sql::execute(db, earlier)??;
                 }
             }
+            Ok(reply)
+        })?;
+        for (key, record) in records {
+            store(db, key, record.as_deref())?;
         }
-        store(&transaction, &finish(replies)?)?;
-        Ok(transaction.commit()?)
-    }
-
-    fn stored_reply(&self, client: u64) -> Result<Option<Vec<u8>>, BoxError> {
-        let mut query =
-            self.connection.prepare_cached("SELECT reply FROM synod_replies WHERE client = ?")?;
-        Ok(query.query_row([client as i64], |row| row.get(0)).optional()?)
+        Ok(db.execute_batch("COMMIT")?)
     }
 
     fn sync_commits(&mut self) -> Result<(), BoxError> {
@@ -118,14 +114,20 @@ impl DiskStateMachine for Database {
         Ok(Box::new(View { reader, path: self.path.clone(), bytes }))
     }
 
-    /// The snapshot is a whole database file, which has the position in it.
-    fn install_snapshot(&mut self, _: Position, snapshot: &mut dyn Read) -> Result<(), BoxError> {
+    /// The snapshot is a whole database file.
+    fn install_snapshot(&mut self, position: &[u8], view: &mut dyn Read) -> Result<(), BoxError> {
         let new = self.path.with_extension("new");
         let mut file = File::create(&new)?;
         // In steps, because the log's syncs wait for unsynced data.
-        while io::copy(&mut snapshot.take(1 << 20), &mut file)? > 0 {
+        while io::copy(&mut view.take(1 << 20), &mut file)? > 0 {
             file.sync_data()?;
         }
+        drop(file);
+        // SQLite's log of an interrupted installation must not meet this file.
+        File::create(self.path.with_extension("new-wal"))?;
+        let copy = Connection::open(&new)?;
+        store(&copy, Key::Position, Some(position))?;
+        copy.close().map_err(|(_, error)| error)?;
         while Arc::strong_count(&self.path) > 1 {
             std::thread::sleep(std::time::Duration::from_millis(10));
         }

@@ -4,14 +4,14 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use replicated_sqlite::{Database, sql};
-use synod::{BoxError, Config, Node, RequestId};
+use synod::{BoxError, Config, Node};
 
-const USAGE: &str =
-    "usage: replicated-sqlite ID[=ADDRESS OF A NEW NODE] DIRECTORY FOUNDER'S-ADDRESS...";
+const USAGE: &str = "usage: replicated-sqlite [--create] ID DIRECTORY FOUNDER'S-ADDRESS...
+   or: replicated-sqlite OWN-ADDRESS DIRECTORY MEMBER'S-ADDRESS...";
 
 async fn answer(node: &Node<Database>, line: &str) -> Result<String, BoxError> {
     let done = |()| "ok".to_owned();
-    Ok(match line.splitn(4, ' ').collect::<Vec<_>>()[..] {
+    Ok(match line.splitn(3, ' ').collect::<Vec<_>>()[..] {
         [".status"] => format!("{:?}", node.status()),
         [".followers"] => format!("{:?}", node.followers().await),
         [".compare"] => format!("{:?}", node.compare_states().await?),
@@ -19,10 +19,8 @@ async fn answer(node: &Node<Database>, line: &str) -> Result<String, BoxError> {
         [".backup", path] => node.backup(path).await.map(done)?,
         [".add", id, address] => node.add_learner(id.parse()?, address).await.map(done)?,
         [".promote", id] => node.promote(id.parse()?).await.map(done)?,
-        [".once", client, sequence, sql] => {
-            let id = RequestId { client: client.parse()?, sequence: sequence.parse()? };
-            node.propose_once(id, sql.to_owned()).await??.to_string()
-        }
+        [".client"] => node.new_client().to_string(),
+        [".once", id, sql] => node.propose_once(id.parse()?, sql.to_owned()).await??.to_string(),
         [first, ..] if first.eq_ignore_ascii_case("select") => {
             let mut rows = Vec::new();
             node.read(|database| sql::query(&database.connection, line, &mut rows)).await??;
@@ -33,14 +31,15 @@ async fn answer(node: &Node<Database>, line: &str) -> Result<String, BoxError> {
 }
 
 async fn run() -> Result<(), BoxError> {
-    let mut arguments = std::env::args().skip(1);
+    let mut arguments = std::env::args().skip(1).peekable();
+    let creates = arguments.next_if_eq("--create").is_some();
     let (name, directory) =
         arguments.next().zip(arguments.next().map(PathBuf::from)).ok_or(USAGE)?;
-    let (id, address) = name.split_once('=').unwrap_or((&name, ""));
-    let config =
-        Config::new(id.parse().or(Err(USAGE))?, directory.join("log"), (1..).zip(arguments));
-    let config = if address.is_empty() { config } else { config.join_as(address) };
-    let node = Node::start(config, Database::open(&directory)?).await?;
+    let config = match name.parse() {
+        Ok(id) => Config::new(id, directory.join("log"), (1..).zip(arguments)),
+        Err(_) => Config::join(directory.join("log"), name, arguments),
+    };
+    let node = Node::start(config.create_new(creates), Database::open(&directory)?).await?;
     for line in std::io::stdin().lines() {
         println!(
             "{}",

@@ -1,7 +1,6 @@
 //! The database under simulated faults, with SQL that fails or tries to differ between nodes.
 
 use replicated_sqlite::{Database, sql};
-use synod::DiskStateMachine;
 use synod::sim::{Rng, Simulation};
 
 fn contents(database: &Database) -> String {
@@ -33,16 +32,9 @@ fn the_database_survives_simulated_faults() {
 #[test]
 fn sql_cannot_leave_its_transaction_or_differ_between_nodes() {
     let directory = tempfile::tempdir().unwrap();
-    let mut database = Database::open(directory.path()).unwrap();
-    let mut apply = |sql: &str| {
-        let mut replies = Vec::new();
-        let finish = |found| {
-            replies = found;
-            Ok(Default::default())
-        };
-        database.apply_transaction(1, vec![sql.to_owned()], finish).unwrap();
-        replies.remove(0)
-    };
+    let database = Database::open(directory.path()).unwrap();
+    database.connection.execute_batch("BEGIN").unwrap();
+    let apply = |sql: &str| sql::execute(&database.connection, sql).unwrap();
     assert_eq!(
         apply("CREATE TABLE t (a, at DEFAULT CURRENT_TIMESTAMP); INSERT INTO t VALUES (1, 2)"),
         Ok(1)

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use synod::{BoxError, Config, Node, StateMachine};
 
+#[derive(Default, serde::Serialize, serde::Deserialize)]
 struct Echo;
 
 impl StateMachine for Echo {
@@ -14,14 +15,6 @@ impl StateMachine for Echo {
 
     fn apply(&mut self, text: String) -> String {
         text
-    }
-
-    fn snapshot(&self) -> Vec<u8> {
-        Vec::new()
-    }
-
-    fn restore(&mut self, _: &[u8]) -> Result<(), BoxError> {
-        Ok(())
     }
 }
 
@@ -36,9 +29,9 @@ async fn cluster(secure: impl Fn(u64, Config) -> Config) -> Result<Vec<bool>, Bo
     let mut nodes = Vec::new();
     for id in 1..=3 {
         let config = Config::new(id, directory.path().join(id.to_string()), founders.clone());
-        nodes.push(
-            Node::start(secure(id, config.request_timeout(Duration::from_secs(60))), Echo).await?,
-        );
+        // The third node reaches no member, and starts only if it may create the cluster.
+        let config = config.create_new(id != 2).request_timeout(Duration::from_secs(60));
+        nodes.push(Node::start(secure(id, config), Echo).await?);
     }
     // Several TLS records.
     let text = "x".repeat(100_000);

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use super::loss::{self, Subject};
 use super::probe::accepts;
 use super::read::Reader;
-use super::value::is_reordered;
+use super::value::{ListOrder, Value, hash, is_reordered};
 use super::write::{Sorting, Writer};
 use crate::BoxError;
 
@@ -77,6 +77,15 @@ impl Format {
         let mut writer = Writer { out, sorting };
         value.serialize(&mut writer).map_err(|error| failed(error.to_string()))?;
         Ok(writer.out)
+    }
+
+    /// A checksum of what [`Format::append`] has written, in which the order of maps does not count.
+    /// Snapshots store it, so it must never change.
+    pub(crate) fn checksum(self, bytes: &[u8]) -> u64 {
+        match self {
+            Format::Postcard => hash(bytes),
+            _ => Value::new(bytes).fingerprint(ListOrder::Significant),
+        }
     }
 
     /// Reads what [`Format::append`] has written, and fails if `T` would ignore a part of it.

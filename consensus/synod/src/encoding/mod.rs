@@ -3,6 +3,7 @@
 //!
 //! Old logs and snapshots are in the postcard format, which has no names. It is still read.
 
+pub(crate) mod defaults;
 mod format;
 mod loss;
 mod pairing;

@@ -1,11 +1,20 @@
 //! Changes of the members and of the leader.
 
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
 use synod_core::NodeId;
+use synod_engine::{Edit, Guard, MemberChange};
+use synod_net::Address;
 
 use super::handle::Node;
-use crate::{DiskStateMachine, Error};
-use synod_engine::{Edit, Guard, MemberChange};
+use crate::{Cause, DiskStateMachine, Error, Refusal, Stop};
 
+/// The pause before a membership change is requested again.
+const CHANGE_PAUSE: Duration = Duration::from_millis(200);
+
+/// Every membership call waits until its change is possible, for up to the request timeout, and
+/// succeeds if the change was made already. So it can be repeated after any error.
 impl<S: DiskStateMachine> Node<S> {
     /// Adds a node with a new ID at `host:port`, without a vote. Start it with
     /// [`Config::join`](crate::Config::join), then [promote](Node::promote) it.
@@ -23,13 +32,11 @@ impl<S: DiskStateMachine> Node<S> {
     /// # Ok(()) }
     /// ```
     pub async fn add_learner(&self, id: u64, address: &str) -> Result<(), Error> {
-        let url = self.shared().config.url(address).map_err(Error::Refused)?;
+        let url = self.member_url(address)?;
         let is_taken = self.shared().engine.members().contains(NodeId(id))
             && self.shared().engine.addresses(NodeId(id)) != [url.clone()];
         if id == 0 || is_taken {
-            return Err(Error::Refused(format!(
-                "the ID {id} is zero, or belongs to a member at another address"
-            )));
+            return Err(Error::Refused(Refusal::IdTaken { id }));
         }
         // A learner does not change the quorum.
         self.change(
@@ -39,21 +46,16 @@ impl<S: DiskStateMachine> Node<S> {
         .await
     }
 
-    /// Gives a learner a vote.
+    /// Gives a learner a vote, once its log and its state machine have caught up. The request timeout
+    /// does not count while the learner is connected, because a large copy takes its time.
     ///
     /// # Errors
-    /// [`Error::Refused`] until its log and its state machine have caught up.
+    /// [`Error::Refused`] if there is no such member, or the learner stays away.
     ///
     /// # Example
     /// ```no_run
     #[doc = example_setup!()]
-    /// while let Err(error) = node.promote(4).await {
-    ///     // After a shutdown, `Retry` means that only another node can serve the call.
-    ///     if error.kind() != ErrorKind::Retry || matches!(error, Error::Stopped(_)) {
-    ///         return Err(error.into());
-    ///     }
-    ///     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-    /// }
+    /// node.promote(4).await?;
     /// # Ok(()) }
     /// ```
     pub async fn promote(&self, id: u64) -> Result<(), Error> {
@@ -81,8 +83,8 @@ impl<S: DiskStateMachine> Node<S> {
     /// Removes a member permanently; it stops when it learns of that.
     ///
     /// # Errors
-    /// [`Error::Refused`] if no quorum would remain of connected voters whose state machines have
-    /// caught up.
+    /// [`Error::Refused`] if the ID was never a member's, or no quorum would remain of connected
+    /// voters whose state machines have caught up.
     ///
     /// # Example
     /// ```no_run
@@ -94,7 +96,22 @@ impl<S: DiskStateMachine> Node<S> {
     /// # Ok(()) }
     /// ```
     pub async fn remove(&self, id: u64) -> Result<(), Error> {
-        self.change(Edit::Remove(NodeId(id)), Guard::Quorum).await
+        let shared = self.shared();
+        match self.change(Edit::Remove(NodeId(id)), Guard::Quorum).await {
+            Err(Error::Stopped(Stop::Removed) | Error::InDoubt { stop: Some(Stop::Removed) })
+                if id == shared.config.id =>
+            {
+                Ok(())
+            }
+            Err(unknown @ Error::Refused(Refusal::NoSuchMember)) => {
+                // A removed member stays in the table of members, unlike a mistyped ID.
+                shared.barrier().await?;
+                let is_founder = shared.config.founders.iter().any(|(founder, _)| *founder == id);
+                let was_member = is_founder || shared.state.members.lock().contains_key(&id);
+                if was_member { Ok(()) } else { Err(unknown) }
+            }
+            outcome => outcome,
+        }
     }
 
     /// Announces a member's new `host:port` to all nodes. Start that member there with
@@ -110,7 +127,7 @@ impl<S: DiskStateMachine> Node<S> {
     /// # Ok(()) }
     /// ```
     pub async fn set_address(&self, id: u64, address: &str) -> Result<(), Error> {
-        let url = self.shared().config.url(address).map_err(Error::Refused)?;
+        let url = self.member_url(address)?;
         self.change(Edit::Update { id: NodeId(id), peer_urls: vec![url.to_string()] }, Guard::None)
             .await
     }
@@ -119,7 +136,7 @@ impl<S: DiskStateMachine> Node<S> {
     ///
     /// # Errors
     /// [`Error::Refused`] if this node is not the leader or `id` cannot become the leader, and
-    /// [`Error::Timeout`] if `id` does not take over.
+    /// [`Error::InDoubt`] if `id` does not take over.
     ///
     /// # Example
     /// ```no_run
@@ -131,10 +148,69 @@ impl<S: DiskStateMachine> Node<S> {
         self.shared().checked(self.shared().engine.move_leader(NodeId(id)).await).await
     }
 
-    /// Requests a membership change, and waits until it is in force. `guard` selects the check that
-    /// protects the quorum. The library has no separate limit for learners.
-    async fn change(&self, edit: Edit, guard: Guard) -> Result<(), Error> {
-        let change = MemberChange { edit, guard, learners_max: usize::MAX, is_repeat: false };
-        self.shared().checked(self.shared().engine.change_members(change).await).await
+    fn member_url(&self, address: &str) -> Result<Address, Error> {
+        let config = &self.shared().config;
+        let refused = |why| Error::Refused(Refusal::Address { cause: Cause::text(why) });
+        let url = config.url(address).map_err(refused)?;
+        if !url.is_local() && !config.may_leave_loopback() {
+            return Err(refused(format!(
+                "{address} is not a loopback address; start all nodes with `Config::tls`, or with \
+                 `Config::insecure` if you trust the network"
+            )));
+        }
+        Ok(url)
     }
+
+    /// Requests a membership change until it is in force, impossible, or out of time. `guard`
+    /// selects the check that protects the quorum.
+    async fn change(&self, edit: Edit, guard: Guard) -> Result<(), Error> {
+        let shared = self.shared();
+        // As a repeat, the removal of a mistyped ID would succeed.
+        let is_repeat = !matches!(edit, Edit::Remove(_));
+        // The library has no separate limit for learners.
+        let change = MemberChange { edit, guard, learners_max: usize::MAX, is_repeat };
+        let mut deadline = shared.deadline();
+        let mut is_in_doubt = false;
+        let error = loop {
+            let error = match shared.engine.change_members(change.clone()).await.map_err(Error::of)
+            {
+                Ok(()) => return Ok(()),
+                Err(None) => return Err(shared.stop_in_flight().await),
+                Err(Some(error)) if is_temporary(&error) => error,
+                Err(Some(error)) => return Err(error),
+            };
+            is_in_doubt |= error.may_have_applied();
+            if let (Edit::Promote(id), Error::Refused(Refusal::NotCaughtUp)) =
+                (&change.edit, &error)
+                && self.is_connected_to(*id)
+            {
+                deadline = shared.deadline();
+            }
+            if Instant::now() >= deadline {
+                break error;
+            }
+            if shared.pause(CHANGE_PAUSE).await.is_err() {
+                return Err(shared.stop_in_flight().await);
+            }
+        };
+        Err(if is_in_doubt { Error::TIMED_OUT } else { error })
+    }
+
+    fn is_connected_to(&self, id: NodeId) -> bool {
+        let peers = self.shared().engine.peer_numbers();
+        id.0 == self.shared().config.id
+            || peers.iter().any(|(peer, link)| *peer == id && link.connected.load(Relaxed))
+    }
+}
+
+/// Whether a membership change that has failed like this may succeed by waiting.
+fn is_temporary(error: &Error) -> bool {
+    use Refusal::{NoQuorumLeft, NotCaughtUp, NotLeader};
+    matches!(
+        error,
+        Error::Unavailable
+            | Error::Busy
+            | Error::InDoubt { .. }
+            | Error::Refused(NotCaughtUp | NoQuorumLeft | NotLeader)
+    )
 }

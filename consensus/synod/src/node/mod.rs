@@ -5,7 +5,7 @@
 macro_rules! example_setup {
     () => {
         " # use synod::*;
- # #[derive(Default)]
+ # #[derive(Default, serde::Serialize, serde::Deserialize)]
  # struct List { items: Vec<u64> }
  # #[derive(serde::Serialize, serde::Deserialize)]
  # struct Push(u64);
@@ -13,8 +13,6 @@ macro_rules! example_setup {
  #     type Command = Push;
  #     type Reply = usize;
  #     fn apply(&mut self, push: Push) -> usize { self.items.push(push.0); self.items.len() }
- #     fn snapshot(&self) -> Vec<u8> { encode(&self.items) }
- #     fn restore(&mut self, bytes: &[u8]) -> Result<(), BoxError> { Ok(self.items = decode(bytes)?) }
  # }
  # async fn example(node: Node<List>) -> Result<(), BoxError> {"
     };
@@ -23,6 +21,8 @@ macro_rules! example_setup {
 mod handle;
 mod members;
 mod metrics;
+mod proposals;
+mod reads;
 mod status;
 mod threads;
 mod upkeep;

@@ -10,7 +10,7 @@ use synod_node::WitnessState;
 use super::handle::Node;
 use crate::running::shared::Shared;
 use crate::state::version::Version;
-use crate::{DiskStateMachine, Error};
+use crate::{BoxError, DiskStateMachine};
 
 /// A node's view of the cluster, which may be out of date.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
@@ -93,7 +93,7 @@ impl Stream for StatusChanges {
 
 fn status_of(shared: &Shared) -> Status {
     let engine = &shared.engine;
-    let stopped = shared.stop_reason();
+    let stopped = shared.stop_reason().map(|stop| stop.to_string());
     let status = engine.status();
     let members = engine.members();
     let progress = shared.state.jobs.progress();
@@ -189,18 +189,24 @@ impl<S: DiskStateMachine> Node<S> {
     /// leader.
     ///
     /// # Errors
-    /// As [`Node::stopped`].
+    /// The task's error, if it fails while this node still leads. The node keeps running then, so
+    /// call this again, or shut the node down. Otherwise as [`Node::stopped`].
     ///
     /// # Example
     /// ```no_run
     #[doc = example_setup!()]
-    /// node.while_leader(|term| async move { println!("leading in term {term}") }).await?;
+    /// let node = &node;
+    /// let task = async |term| {
+    ///     node.propose(Push(term)).await?;
+    ///     Ok(())
+    /// };
+    /// node.while_leader(task).await?;
     /// # Ok(()) }
     /// ```
-    pub async fn while_leader<F: Future<Output = ()>>(
+    pub async fn while_leader<F: Future<Output = Result<(), BoxError>>>(
         &self,
         mut task: impl FnMut(u64) -> F,
-    ) -> Result<(), Error> {
+    ) -> Result<(), BoxError> {
         let shared = self.shared();
         let leadership = || {
             let status = shared.engine.status();
@@ -215,18 +221,20 @@ impl<S: DiskStateMachine> Node<S> {
         {
             let work = async {
                 if shared.barrier().await.is_ok() {
-                    task(term).await;
+                    task(term).await?;
                     // A task that has returned must not start again in the same term.
                     std::future::pending::<()>().await;
                 }
+                Ok::<_, BoxError>(())
             };
             tokio::select! {
                 biased;
                 () = shared.until(|| (leadership() != Some(term)).then_some(())) => {}
-                () = work => {}
+                // The end of the leadership may have caused the error.
+                outcome = work => if leadership() == Some(term) { outcome? },
             }
         }
-        self.stopped().await
+        Ok(self.stopped().await?)
     }
 }
 

@@ -1,26 +1,31 @@
 //! A node's two main threads: one runs the protocol, and the other the *applier*, which applies
 //! committed commands to the application's state machine. The engine starts the disk threads.
 
-use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use synod_core::{NodeId, ProtocolType};
+use synod_engine::DirectoryState;
 use tokio::sync::OwnedMutexGuard;
 
-use crate::error::{SHUT_DOWN, panic_message};
-use crate::failures::describe_stop;
+use crate::error::panic_message;
 use crate::running::application::Application;
 use crate::running::host::RealHost;
+use crate::running::import;
 use crate::running::shared::Shared;
 use crate::state::applier::Applier;
 use crate::state::founding::Founding;
+use crate::state::initial::InitialState;
 use crate::state::machine_lock::MachineLock;
 use crate::state::replicated::Replicated;
-use crate::{BoxError, Config, DiskStateMachine, Error, ErrorKind, Transport, identity, start};
+use crate::{
+    BoxError, Cause, Config, DiskStateMachine, Error, StartError, Stop, Transport, identity, start,
+};
 
 /// How long dropping a library node waits for its state machine to end the present batch. The drop
 /// then returns, and the data directory stays locked until the batch has ended.
@@ -43,7 +48,7 @@ impl Threads {
         protocol: &'static ProtocolType,
         config: Config,
         machine: Arc<MachineLock<S>>,
-    ) -> Result<Threads, Error> {
+    ) -> Result<Threads, StartError> {
         let reservation = config.transport.as_ref().map(Transport::reserve).transpose()?;
         let files = machine.clone();
         let inspect = move || files.read(identity::inspect);
@@ -52,11 +57,18 @@ impl Threads {
         let theirs = shared.clone();
         let thread = thread::Builder::new().name(format!("synod-{}", shared.config.id));
         let work = move || {
-            let outcome = guarded(|| run(protocol, &theirs, machine, reservation));
+            let stop = match guarded(|| run(protocol, &theirs, machine, reservation)) {
+                Ok(Ok(stop)) => stop,
+                Ok(Err(error)) => {
+                    theirs.start_error.get_or_init(|| error);
+                    Stop::ShutDown
+                }
+                Err(cause) => Stop::Other { cause },
+            };
             theirs.volume.await_release();
-            theirs.end(outcome);
+            theirs.end(stop);
         };
-        thread.spawn(work).map_err(Error::start)?;
+        thread.spawn(work).map_err(StartError::no_thread)?;
         // From here on, an error or a cancelled start drops `threads`, which stops the node.
         let threads = Threads { shared };
         let started = async {
@@ -64,8 +76,11 @@ impl Threads {
             threads.shared.founded_if_alone().await
         };
         match started.await {
-            Err(Error::Stopped(why)) => Err(Error::Start(why)),
-            started => started.map(|()| threads),
+            Ok(()) => Ok(threads),
+            Err(Error::Stopped(stop)) => {
+                Err(threads.shared.start_error.get().cloned().unwrap_or(stop.into()))
+            }
+            Err(other) => unreachable!("a wait without a deadline has failed with {other:?}"),
         }
     }
 }
@@ -80,6 +95,30 @@ impl Drop for Threads {
     }
 }
 
+/// Prepares the founding of a state in memory. Also returns the snapshot to store, if this start
+/// creates a cluster with data.
+fn prepare_founding<S: DiskStateMachine>(
+    config: &Config,
+    applier: &Applier<S>,
+) -> Result<(Founding, Option<Bytes>), StartError> {
+    let mut has_import = config.launch.has_import;
+    if S::IS_IN_MEMORY && config.launch.state != DirectoryState::New {
+        let stored = import::load(&config.data_dir);
+        if let Some(stored) =
+            stored.map_err(|error| StartError::unusable(&config.data_dir, error))?
+        {
+            let initial = InitialState::Copy(vec![stored.into()]);
+            applier.initialize(initial).map_err(|error| Stop::of_applier(&*error))?;
+            has_import = true;
+        }
+    }
+    let own = applier.own_value();
+    let import = own.as_ref().filter(|_| config.launch.has_import).map(|own| own.copy.clone());
+    let mut founding = Founding::new(NodeId(config.id), config.launch.creator, own);
+    founding.has_import = has_import;
+    Ok((founding, import))
+}
+
 /// The body of the protocol's thread. It returns when all other threads have ended, and the files
 /// are closed. `reservation` keeps other nodes from this node's [`Transport`].
 fn run<S: DiskStateMachine>(
@@ -87,55 +126,56 @@ fn run<S: DiskStateMachine>(
     shared: &Arc<Shared>,
     machine: Arc<MachineLock<S>>,
     reservation: Option<OwnedMutexGuard<()>>,
-) -> Result<(), BoxError> {
-    let applier = Applier::new(machine).map_err(|error| ErrorKind::Application.label(error))?;
+) -> Result<Stop, StartError> {
+    let applier = Applier::new(machine).map_err(|error| Stop::of_applier(&*error))?;
     let position = applier.position();
-    let founding = Founding::new(NodeId(shared.config.id), applier.own_value());
+    let (founding, import) = prepare_founding(&shared.config, &applier)?;
     // While the node opens, this thread uses the applier to restore the snapshot.
     let starting = Arc::new(Mutex::new(Some(applier)));
     let host = RealHost { shared: shared.clone(), starting: starting.clone() };
     let replicated =
         Replicated::new(shared.state.clone(), Arc::new(host), shared.application.storage, founding);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(StartError::no_thread)?;
     shared.runtime.get_or_init(|| runtime.handle().clone());
-    let event_loop = runtime
-        .block_on(start::open(protocol, shared, replicated, position))
-        .map_err(|error| match error {
-            Error::Start(why) => why,
-            other => other.to_string(),
-        })?;
+    let event_loop =
+        runtime.block_on(start::open(protocol, shared, replicated, position, import.as_deref()))?;
+    drop(import);
 
     // The applier may outlive the event loop by a batch. A new node on this directory would not see
     // that batch in the state machine's position, and would apply it again.
     let _lock = shared.volume.hold();
     let applier = starting.lock().take().expect("it is taken once");
+    shared.state.jobs.recorded_requests.store(applier.recorded_requests(), Relaxed);
     let theirs = shared.clone();
     let (report_end, applier_end) = mpsc::sync_channel(1);
-    let applying =
-        thread::Builder::new().name(format!("apply-{}", shared.config.id)).spawn(move || {
-            let outcome = guarded(|| apply(applier, &theirs));
-            let _ = report_end.send(());
-            // The node cannot continue without its applier.
-            theirs.state.jobs.close();
-            theirs.engine.stop();
-            outcome.map_err(|why| ErrorKind::Application.label(why))
-        })?;
+    let work = move || {
+        let failure = match guarded(|| apply(applier, &theirs)) {
+            Ok(outcome) => outcome.err().map(|error| Stop::of_applier(&*error)),
+            Err(cause) => Some(Stop::Machine { cause }),
+        };
+        let _ = report_end.send(());
+        // The node cannot continue without its applier.
+        theirs.state.jobs.close();
+        theirs.engine.stop();
+        failure
+    };
+    let applying = thread::Builder::new().name(format!("apply-{}", shared.config.id)).spawn(work);
+    let applying = applying.map_err(StartError::no_thread)?;
     // As a task, so that it takes turns with the connections.
-    let ended = runtime.block_on(runtime.spawn(event_loop));
-    let ended = match ended {
-        Ok(outcome) => outcome.map_err(describe_stop),
-        Err(panic) => Err(panic.to_string()),
+    let stop = match runtime.block_on(runtime.spawn(event_loop)) {
+        Ok(outcome) => outcome.map_or_else(Stop::of_engine, |()| Stop::ShutDown),
+        Err(panic) => Stop::Other { cause: Cause::text(panic) },
     };
     shared.close();
     if applier_end.recv_timeout(APPLIER_GRACE).is_err() {
-        shared.fail_calls(ended.as_ref().err().map_or(SHUT_DOWN, String::as_str));
+        shared.fail_calls(stop.clone());
     }
     drop(runtime);
     // The connections are closed. A new node now gets the directory's error, which says to retry.
     drop(reservation);
     // A failed applier stops the event loop, so its error is the cause, and comes first.
-    applying.join().map_err(panic_text)??;
-    Ok(ended?)
+    Ok(applying.join().expect("its work is guarded").unwrap_or(stop))
 }
 
 /// The body of the applier's thread. It does jobs until the queue is closed.
@@ -150,11 +190,8 @@ fn apply<S: DiskStateMachine>(mut applier: Applier<S>, shared: &Shared) -> Resul
     Ok(())
 }
 
-/// Runs `work`, and returns its error or its panic as text.
-fn guarded(work: impl FnOnce() -> Result<(), BoxError>) -> Result<(), String> {
-    catch_unwind(AssertUnwindSafe(work)).map_err(panic_text)?.map_err(|error| error.to_string())
-}
-
-fn panic_text(panic: Box<dyn Any + Send>) -> String {
-    format!("it has panicked: {}", panic_message(&*panic))
+/// Runs `work`, and returns its panic as an error.
+fn guarded<T>(work: impl FnOnce() -> T) -> Result<T, Cause> {
+    catch_unwind(AssertUnwindSafe(work))
+        .map_err(|panic| Cause::text(format_args!("it has panicked: {}", panic_message(&*panic))))
 }

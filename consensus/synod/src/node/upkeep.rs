@@ -8,11 +8,11 @@ use std::time::Instant;
 use tokio::sync::oneshot;
 
 use super::handle::Node;
-use crate::failures::kind_of;
+use crate::error::is_of_machine;
 use crate::state::jobs::{Job, Purpose};
 use crate::state::payload::{FULLY_SORTED, GroupBuilder, Header};
-use crate::state::replicated::SnapshotAttempts;
-use crate::{BoxError, DiskStateMachine, Error, ErrorKind, backup};
+use crate::state::shared::SnapshotAttempts;
+use crate::{BoxError, Cause, DiskStateMachine, Error, backup};
 
 /// The result of [`Node::compare_states`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
@@ -37,7 +37,8 @@ impl<S: DiskStateMachine> Node<S> {
     /// before. Returns its index.
     ///
     /// # Errors
-    /// [`Error::Snapshot`] if it cannot be written or restored; otherwise as [`Node::read`].
+    /// [`Error::Io`] if it cannot be written, and [`Error::Machine`] if it cannot be taken or
+    /// restored; otherwise as [`Node::read`].
     ///
     /// # Example
     /// ```no_run
@@ -70,13 +71,16 @@ impl<S: DiskStateMachine> Node<S> {
                 return None;
             }
             let attempts = shared.state.snapshots.lock();
+            let path = shared.config.data_dir.clone();
+            let cause = attempts.last_error.clone().unwrap_or_else(|| {
+                let directory = path.display();
+                Cause::text(format!("cannot write to {directory}; check that its disk has room"))
+            });
             // Only a failure of the state machine pauses snapshots.
-            let kind = if attempts.is_paused { ErrorKind::Application } else { ErrorKind::Disk };
-            let known = attempts.last_error.clone();
-            let directory = shared.config.data_dir.display();
-            let why = known
-                .unwrap_or(format!("cannot write to {directory}; check that its disk has room"));
-            Some(Err(Error::Snapshot(kind.label(why))))
+            Some(Err(match attempts.is_paused {
+                true => Error::Machine { cause },
+                false => Error::Io { path, cause },
+            }))
         };
         shared.while_running(outcome).await?
     }
@@ -86,14 +90,15 @@ impl<S: DiskStateMachine> Node<S> {
     /// before. It replaces an earlier file only when it is complete and synced.
     ///
     /// # Errors
-    /// [`Error::Snapshot`] if it cannot be written; otherwise as [`Node::read`].
+    /// [`Error::Io`] or [`Error::Machine`] if it cannot be written; otherwise as [`Node::read`].
     ///
     /// # Example
     /// ```no_run
     #[doc = example_setup!()]
     /// node.backup("list.backup").await?;
     /// // Later, to found a new cluster:
-    /// let config = Config::new(1, "new", [(1, "10.0.0.1:7001")]).restore_from("list.backup");
+    /// let config = Config::new(1, "new", [(1, "127.0.0.1:7001")]);
+    /// let config = config.restore_from("list.backup").create_new(true);
     /// # Ok(()) }
     /// ```
     pub async fn backup(&self, path: impl Into<PathBuf>) -> Result<(), Error> {
@@ -104,8 +109,8 @@ impl<S: DiskStateMachine> Node<S> {
     /// As [`Node::backup`], with what this node has applied. It needs no quorum.
     ///
     /// # Errors
-    /// [`Error::Snapshot`] if it cannot be written, or this node is being repaired;
-    /// [`Error::Timeout`] if the state machine stays busy.
+    /// [`Error::Io`] or [`Error::Machine`] if it cannot be written; [`Error::Unavailable`] while
+    /// this node is being repaired; [`Error::Busy`] if the state machine stays busy.
     ///
     /// # Example
     /// ```no_run
@@ -117,10 +122,8 @@ impl<S: DiskStateMachine> Node<S> {
         let shared = self.shared();
         let path = path.into();
         let what = format!("cannot write the backup {}", path.display());
-        let failed =
-            |kind: ErrorKind, why: &str| Error::Snapshot(kind.label(format!("{what}: {why}")));
         if shared.engine.status().is_repairing {
-            return Err(failed(ErrorKind::Retry, "this node's files are damaged"));
+            return Err(Error::Unavailable);
         }
         shared.queued_jobs_done(shared.deadline()).await?;
         let (sender, captured) = oneshot::channel();
@@ -129,18 +132,20 @@ impl<S: DiskStateMachine> Node<S> {
         // Only the protocol's thread may push jobs.
         shared.engine.between_batches(move || state.jobs.push(job));
         let capture = shared.or_stopped(captured.await.ok()).await?;
-        let capture = capture.map_err(|why| failed(ErrorKind::Application, &why))?;
+        let capture = capture.map_err(|why| Error::Machine { cause: Cause::new(&what, why) })?;
         let theirs = shared.clone();
+        let file = path.clone();
         let written =
-            shared.runtime().spawn_blocking(move || backup::write(&path, capture, &theirs)).await;
+            shared.runtime().spawn_blocking(move || backup::write(&file, capture, &theirs)).await;
         let Err(error) = written.unwrap_or_else(|panic| Err(panic.into())) else { return Ok(()) };
-        let kind = kind_of(&error);
+        let is_of_machine = is_of_machine(&error);
         // A wrapped error is the view's own, which the application may want to downcast.
         let source: BoxError = match error.get_ref() {
             Some(_) => error.into_inner().expect("it was just seen"),
             None => error.into(),
         };
-        Err(Error::Snapshot(kind.caused_by(&what, source)))
+        let cause = Cause::new(&what, source);
+        Err(if is_of_machine { Error::Machine { cause } } else { Error::Io { path, cause } })
     }
 
     /// Has every node compute a digest of its whole state at one position of the log. Different

@@ -8,7 +8,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read};
 
 use crate::disk_machine::Storage;
-use crate::encoding::preview;
+use crate::encoding::{defaults, preview};
 use crate::state::version::Version;
 use crate::{BoxError, DiskStateMachine};
 use synod_engine::entropy;
@@ -29,6 +29,8 @@ pub(crate) struct Application {
     pub(super) reading: fn(&[u8]) -> Reading,
     /// Whether a command, the first argument, differs from a peer's reading of it.
     pub(super) is_misread: fn(&[u8], &[u8]) -> bool,
+    /// Fails if an older version might drop a field of a command without an error.
+    pub(super) check_defaults: fn(&[u8]) -> Result<(), BoxError>,
 }
 
 impl Application {
@@ -42,6 +44,7 @@ impl Application {
             storage: Storage::of::<S>(),
             reading: preview::reading::<S::Command>,
             is_misread: preview::is_misread::<S::Command>,
+            check_defaults: defaults::check::<S::Command>,
         }
     }
 }

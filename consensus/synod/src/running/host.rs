@@ -16,7 +16,7 @@ use crate::state::jobs::{Capture, Job, Purpose, Restore};
 use crate::state::origin::{Origin, StartKind};
 use crate::state::replicated::StateHost;
 use crate::state::views::StateCopy;
-use crate::{BoxError, DiskStateMachine};
+use crate::{BoxError, Cause, DiskStateMachine};
 
 pub(crate) struct RealHost<S> {
     pub(crate) shared: Arc<Shared>,
@@ -28,7 +28,7 @@ impl<S: DiskStateMachine> StateHost for RealHost<S> {
     fn examine_files(&self, start: StartKind) -> Result<Option<Origin>, BoxError> {
         let mut applier = self.starting.lock();
         let applier = applier.as_mut().expect("the node has not opened yet");
-        applier.examine_files(start, self.shared.application.version.build)
+        applier.examine_files(start)
     }
 
     fn restore(&self, restore: Restore) -> io::Result<()> {
@@ -65,9 +65,10 @@ impl<S: DiskStateMachine> StateHost for RealHost<S> {
 }
 
 /// Computes the checksum by which the nodes compare their states.
-fn digest(capture: Result<Capture, String>) -> Result<u32, String> {
+fn digest(capture: Result<Capture, Cause>) -> Result<u32, String> {
     let mut sum = Crc32cWriter::new(io::sink());
-    let mut view = capture?.view.expect("a comparison has a view");
+    let capture = capture.map_err(|cause| cause.to_string())?;
+    let mut view = capture.view.expect("a comparison has a view");
     // A view may call `encode` only now.
     Format::Sorted.scope(|| view.write_comparable(&mut sum)).map_err(|error| error.to_string())?;
     Ok(sum.crc32c())

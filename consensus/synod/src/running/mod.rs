@@ -4,6 +4,7 @@
 pub(crate) mod application;
 mod copies;
 pub(crate) mod host;
+pub(crate) mod import;
 pub(crate) mod long_file;
 mod message;
 pub(crate) mod outbox;

@@ -6,7 +6,7 @@ use synod_core::Time;
 
 use crate::state::payload::{Commands, GroupBuilder};
 use crate::state::replies::{Replies, Ticket};
-use crate::{Error, RequestId};
+use crate::{Error, Refusal, RequestId};
 use synod_engine::PAYLOAD_BYTES_MAX;
 
 /// Commands in one group of a library node; their replies arrive together.
@@ -62,22 +62,20 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    /// Adds an encoded command to the last group, or begins a new group.
+    /// Adds an encoded command to the last group, or begins a new group. Returns `None` if the node
+    /// has stopped.
     pub(super) fn push(
         &mut self,
         level: u64,
         id: Option<RequestId>,
         command: &[u8],
-    ) -> Result<Ticket, Error> {
+    ) -> Result<Option<Ticket>, Error> {
         let bytes = command.len();
         if bytes > PAYLOAD_BYTES_MAX {
-            return Err(Error::Refused(format!(
-                "the command has {bytes} bytes; at most {PAYLOAD_BYTES_MAX} are allowed"
-            )));
+            return Err(Error::Refused(Refusal::TooLarge { bytes, limit: PAYLOAD_BYTES_MAX }));
         }
         if self.is_closed {
-            // The sender is dropped at once, so the ticket reports that the node has stopped.
-            return Ok(Replies::new().ticket(0));
+            return Ok(None);
         }
         if self.load > WAITING_BYTES_MAX {
             return Err(Error::Busy);
@@ -90,7 +88,7 @@ impl Outbox {
         };
         if !self.groups.last().is_some_and(|(group, _)| fits(group)) {
             self.groups.push((
-                GroupBuilder { level, count: 0, body: Vec::with_capacity(512) },
+                GroupBuilder { level, body: Vec::with_capacity(512), ..GroupBuilder::default() },
                 Replies::new(),
             ));
         }
@@ -98,6 +96,6 @@ impl Outbox {
         group.push(id, command);
         self.load += bytes;
         self.count += 1;
-        Ok(replies.ticket(group.count as usize - 1))
+        Ok(Some(replies.ticket(group.count as usize - 1)))
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! A member that cannot read a committed command must stop, so this turns an outage into a refusal.
 //! A member that would read it as another command causes a refusal, too. A member that does not
-//! answer is passed over.
+//! answer is passed over, unless it might [drop a field](crate::encoding::defaults) without an error.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
@@ -17,6 +17,7 @@ use super::outbox::Proposal;
 use super::shared::Shared;
 use crate::state::payload::Commands;
 use crate::state::version::Version;
+use crate::{Cause, Refusal};
 use synod_engine::entropy;
 
 /// The interval at which an unanswered question is repeated.
@@ -35,7 +36,7 @@ struct Preview {
     repeat_at: Time,
     repeats: u32,
     /// Why the proposal must be refused, once an answer has shown that.
-    refusal: Option<String>,
+    refusal: Option<Refusal>,
 }
 
 /// The previews in progress. They end in the order in which they began.
@@ -71,14 +72,13 @@ impl Previews {
         let level = Commands::of(&proposal.payload).map_or(0, |commands| commands.level);
         // A member that lacks the feature level need not be asked: the replicated state refuses the
         // command then.
-        let mut awaited: Vec<_> = others
+        let awaited: Vec<_> = others
             .iter()
             .filter(|(_, version)| version.level >= level)
             .map(|(id, _)| *id)
             .collect();
         let number = entropy();
         ask(shared, &awaited, number, &proposal);
-        awaited.retain(|id| !self.silent.contains(id));
         self.open.push_back(Preview {
             number,
             proposal,
@@ -106,10 +106,8 @@ impl Previews {
         if let Err(why) =
             answer.and_then(|readings| check_readings(application, &preview.proposal, &readings))
         {
-            preview.refusal = Some(format!(
-                "node {} runs another version of this program, and {why}; upgrade all nodes first",
-                from.0
-            ));
+            preview.refusal =
+                Some(Refusal::OtherVersion { member: from.0, cause: Cause::text(why) });
         }
     }
 
@@ -119,7 +117,7 @@ impl Previews {
         &mut self,
         shared: &Shared,
         now: Time,
-    ) -> Option<(Proposal, Option<String>)> {
+    ) -> Option<(Proposal, Option<Refusal>)> {
         let first = self.open.front_mut()?;
         if now >= first.repeat_at {
             let peers = shared.engine.peer_numbers();
@@ -138,7 +136,10 @@ impl Previews {
         let done = self
             .open
             .pop_front_if(|preview| preview.awaited.iter().all(|id| self.silent.contains(id)))?;
-        Some((done.proposal, done.refusal))
+        let refusal = done.refusal.or_else(|| {
+            check_defaults(&shared.application, &done.proposal, *done.awaited.first()?).err()
+        });
+        Some((done.proposal, refusal))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -160,6 +161,20 @@ fn check_readings(
         {
             return Err("would drop a field of the command, or change its value".to_owned());
         }
+    }
+    Ok(())
+}
+
+/// Fails if a member that has not answered might lose a part of a command.
+fn check_defaults(
+    application: &Application,
+    proposal: &Proposal,
+    silent: NodeId,
+) -> Result<(), Refusal> {
+    let commands = Commands::of(&proposal.payload);
+    for (_, command) in commands.iter().flat_map(Commands::iter) {
+        (application.check_defaults)(command)
+            .map_err(|why| Refusal::MemberSilent { member: silent.0, cause: Cause::text(why) })?;
     }
     Ok(())
 }

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use synod_core::{Members, NodeId, Time};
 
 use super::application::Application;
+use super::import;
 use super::message::{Message, Readings};
 use super::outbox::Proposal;
 use super::previews::Previews;
@@ -21,8 +22,9 @@ use super::shared::Shared;
 use crate::Error;
 use crate::directory::NodeFile;
 use crate::state::congestion::Congestion;
+use crate::state::guards;
 use crate::state::jobs::Job;
-use crate::state::payload::{Commands, GroupBuilder};
+use crate::state::payload::{Commands, GroupBuilder, Header};
 use crate::state::replicated::{Receipt, Replicated};
 use crate::state::replies::{Replies, ReplyDeadlines};
 use synod_engine::{self as engine, Failure, KnownPeers, NodeStatus, Service};
@@ -33,7 +35,7 @@ const UNCOMMITTED_BYTES_MAX: usize = 8 << 20;
 /// The interval of the event loop's iterations while proposals are held or in a preview, or a node
 /// is congested.
 const POLL: Duration = Duration::from_millis(2);
-/// The pause between two attempts to switch the cluster to the named format.
+/// The pause between two attempts to switch the cluster to the named format, or to the guards.
 const SWITCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The engine's [`Service`] for a library node.
@@ -57,6 +59,8 @@ pub(crate) struct Library {
     has_caught_up: bool,
     /// When to try again to switch the cluster to the named format; `None` once it has switched.
     switch_at: Option<Time>,
+    /// When to look again whether the cluster can use the guards.
+    guards_at: Time,
 }
 
 impl Library {
@@ -74,6 +78,7 @@ impl Library {
             uncommitted_load: 0,
             has_caught_up: false,
             switch_at: Some(Time::ZERO),
+            guards_at: Time::ZERO,
         }
     }
 
@@ -126,13 +131,14 @@ impl Library {
     /// Submits or refuses the proposals whose previews have ended.
     fn finish_previews(&mut self, now: Time) {
         while let Some((proposal, refusal)) = self.previews.take(&self.shared, now) {
-            let Some(why) = refusal else {
+            let Some(refusal) = refusal else {
                 self.shared.submit(proposal);
                 continue;
             };
             self.uncommitted_load -= proposal.load;
             if proposal.count == 1 {
-                self.fail(proposal, Error::Refused(why));
+                tracing::warn!(%refusal, "refusing a command during a deployment");
+                self.fail(proposal, Error::Refused(refusal));
                 continue;
             }
             // One unreadable command must not fail its whole group, so each is previewed alone.
@@ -189,6 +195,27 @@ impl Library {
         }
     }
 
+    /// Proposes to begin the guards, once every member knows them.
+    fn enable_guards(&mut self, now: Time) {
+        let state = &self.shared.state;
+        if !self.has_caught_up || now < self.guards_at || state.has_guards.load(Relaxed) {
+            return;
+        }
+        self.guards_at = now + SWITCH_INTERVAL;
+        let are_known = guards::are_known_to(&state.members.lock());
+        if are_known {
+            self.propose(Proposal::new(Header::EnableGuards.with(&[]), Replies::new()));
+        }
+    }
+
+    /// Deletes the file of an import that the log has. A file that stays does no harm.
+    fn remove_stored_import(&self) {
+        if self.shared.state.is_import_stored.load(Relaxed) {
+            let directory = self.shared.config.data_dir.clone();
+            self.shared.runtime().spawn_blocking(move || import::remove(&directory));
+        }
+    }
+
     /// Retries a group that the node has refused because a member has not announced its release yet.
     fn await_announcement(&mut self, proposal: Proposal) {
         self.hold_until = self.shared.engine.now() + POLL * 5;
@@ -220,7 +247,7 @@ impl Service for Library {
                 self.shared.state.jobs.attach(proposal.replies);
             }
             Ok(Receipt::Done | Receipt::Unknown) => {
-                // The proposal was an empty group or a comparison. Both switch to the named format.
+                // Each proposal without commands switches to the named format.
                 self.switch_at = None;
                 proposal.replies.send(vec![Some(Ok(()))]);
             }
@@ -281,6 +308,7 @@ impl Service for Library {
             self.has_caught_up = true;
             state.jobs.push(Job::CaughtUp);
             self.shared.files_checked_at.store(0, SeqCst);
+            self.remove_stored_import();
         }
         state.jobs.release(status.applied);
         // `Node::start` returns once the applier has done the jobs up to here.
@@ -289,6 +317,8 @@ impl Service for Library {
         }
         self.shared.notify();
         self.announce_congestion(now);
+        // This precedes `dispatch`, so that a new cluster has the guards for its first command.
+        self.enable_guards(now);
         self.dispatch(now, &status);
         // An empty group switches the format now. By the time of the first command, a member may be
         // down whose release this node has never learned, which would block the switch.

@@ -15,11 +15,10 @@ use super::application::Application;
 use super::outbox::{Outbox, Proposal};
 use super::volume::Volume;
 use super::waiting_reads::WaitingReads;
-use crate::error::SHUT_DOWN;
 use crate::state::payload::GroupBuilder;
-use crate::state::replicated::SharedState;
 use crate::state::replies::{Replies, Ticket};
-use crate::{Config, Error, RequestId};
+use crate::state::shared::SharedState;
+use crate::{Config, Error, RequestId, StartError, Stop};
 use synod_engine::{DirectoryState, Engine, Failure, entropy};
 
 /// The most steps for which the event loop waits for the end of a burst: see `Shared::await_burst`.
@@ -58,15 +57,17 @@ pub(crate) struct Shared {
     gathered: Condvar,
     /// The receivers of digests, by the number of their comparison.
     comparisons: Mutex<BTreeMap<u64, mpsc::UnboundedSender<Digest>>>,
-    /// Set once all threads have ended; an error is the reason of a failure.
-    ended: OnceLock<Result<(), String>>,
+    /// Why the node has not opened. It is set before `ended`.
+    pub(crate) start_error: OnceLock<StartError>,
+    /// Set once all threads have ended.
+    ended: OnceLock<Stop>,
     /// Why the node stops, if its state machine is still busy. Calls do not wait for `ended` then.
-    early_reason: OnceLock<String>,
+    early_reason: OnceLock<Stop>,
     changed: Notify,
 }
 
 impl Shared {
-    pub(crate) fn new(config: Config, application: Application) -> Result<Shared, Error> {
+    pub(crate) fn new(config: Config, application: Application) -> Result<Shared, StartError> {
         Ok(Shared {
             request_timeout: config.settings()?.request_timeout,
             config,
@@ -83,6 +84,7 @@ impl Shared {
             outbox: Mutex::default(),
             gathered: Condvar::new(),
             comparisons: Mutex::default(),
+            start_error: OnceLock::new(),
             ended: OnceLock::new(),
             early_reason: OnceLock::new(),
             changed: Notify::new(),
@@ -93,13 +95,13 @@ impl Shared {
         self.runtime.get().expect("the node has started")
     }
 
-    /// Puts a caller's encoded command into the outbox.
+    /// Puts a caller's encoded command into the outbox. Returns `None` if the node has stopped.
     pub(crate) fn propose(
         &self,
         level: u64,
         id: Option<RequestId>,
         command: &[u8],
-    ) -> Result<Ticket, Error> {
+    ) -> Result<Option<Ticket>, Error> {
         let mut outbox = self.outbox.lock();
         let is_first = outbox.groups.is_empty();
         let ticket = outbox.push(level, id, command);
@@ -224,8 +226,8 @@ impl Shared {
         Instant::now() + self.request_timeout
     }
 
-    /// As [`Shared::while_running`], and times out at `deadline`. The caller's runtime may have no
-    /// timers, so this relies on the event loop, which turns at least once in a heartbeat interval.
+    /// As [`Shared::while_running`], and fails with `Busy` at `deadline`. The caller's runtime may
+    /// have no timers, so this relies on the event loop, which turns at least once in a heartbeat interval.
     pub(crate) async fn before<T>(
         &self,
         deadline: Instant,
@@ -233,7 +235,7 @@ impl Shared {
     ) -> Result<T, Error> {
         self.while_running(|| match look() {
             Some(found) => Some(Ok(found)),
-            None => (Instant::now() >= deadline).then_some(Err(Error::Timeout)),
+            None => (Instant::now() >= deadline).then_some(Err(Error::Busy)),
         })
         .await?
     }
@@ -276,9 +278,10 @@ impl Shared {
         let deadline = self.deadline();
         match self.engine.barrier().await {
             Err(Failure::Stopped) => return Err(self.stopped_or_unavailable().await),
-            outcome => self.checked(outcome).await?,
+            outcome => self.checked(outcome).await.map_err(as_unavailable)?,
         }
-        self.before(deadline, || self.is_state_check_queued().then_some(())).await?;
+        let is_queued = || self.is_state_check_queued().then_some(());
+        self.before(deadline, is_queued).await.map_err(as_unavailable)?;
         // The engine's barrier only shows that those commands are queued for the applier.
         self.queued_jobs_done(deadline).await
     }
@@ -323,28 +326,39 @@ impl Shared {
         Error::Stopped(self.until(|| self.reason_for_calls()).await)
     }
 
+    /// As [`Shared::stop_error`], for a request that the node had taken.
+    pub(crate) async fn stop_in_flight(&self) -> Error {
+        Error::InDoubt { stop: Some(self.until(|| self.reason_for_calls()).await) }
+    }
+
+    /// Waits for at least `pause`, or until the node stops. The caller's runtime may have no timers.
+    pub(crate) async fn pause(&self, pause: Duration) -> Result<(), Error> {
+        let end = Instant::now() + pause;
+        self.while_running(|| (Instant::now() >= end).then_some(())).await
+    }
+
     /// Whether the node has begun to stop. Its threads may still run.
     pub(crate) fn is_stopping(&self) -> bool {
         self.state.jobs.progress().is_closed
     }
 
     /// Why the node has stopped; `None` until all its threads have exited.
-    pub(crate) fn stop_reason(&self) -> Option<String> {
-        self.ended.get().map(|ended| ended.clone().err().unwrap_or(SHUT_DOWN.to_owned()))
+    pub(crate) fn stop_reason(&self) -> Option<Stop> {
+        self.ended.get().cloned()
     }
 
     /// The reason with which calls fail, once the node has stopped.
-    fn reason_for_calls(&self) -> Option<String> {
+    fn reason_for_calls(&self) -> Option<Stop> {
         self.stop_reason().or_else(|| self.early_reason.get().cloned())
     }
 
     /// Fails all calls of a node whose event loop has ended, while its applier is still busy.
-    pub(crate) fn fail_calls(&self, why: &str) {
-        self.early_reason.get_or_init(|| why.to_owned());
+    pub(crate) fn fail_calls(&self, why: Stop) {
+        self.early_reason.get_or_init(|| why);
         self.notify();
     }
 
-    pub(crate) async fn ended(&self) -> Result<(), String> {
+    pub(crate) async fn ended(&self) -> Stop {
         self.until(|| self.ended.get().cloned()).await
     }
 
@@ -357,11 +371,19 @@ impl Shared {
     }
 
     /// Records that all threads have ended, and why.
-    pub(crate) fn end(&self, outcome: Result<(), String>) {
-        if let Err(why) = &outcome {
-            tracing::error!(id = self.config.id, why, "the node has stopped");
+    pub(crate) fn end(&self, why: Stop) {
+        if why != Stop::ShutDown {
+            tracing::error!(id = self.config.id, %why, "the node has stopped");
         }
-        self.ended.get_or_init(|| outcome);
+        self.ended.get_or_init(|| why);
         self.close();
+    }
+}
+
+/// The error of a read that has run out of time. Unlike a command, it leaves no doubt.
+fn as_unavailable(error: Error) -> Error {
+    match error {
+        Error::InDoubt { .. } | Error::Busy => Error::Unavailable,
+        other => other,
     }
 }

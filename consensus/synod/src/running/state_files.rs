@@ -9,9 +9,10 @@ use synod_core::{AnyOptions, AnyRecord, Config, Members, NodeId, ProtocolType, R
 use super::shared::Shared;
 use crate::disk_machine::Storage;
 use crate::state::origin::{Origin, StartKind};
+use crate::state::position::Position;
 use crate::state::replicated::Replicated;
 use crate::state::snapshot::SnapshotHead;
-use crate::{Error, Position};
+use crate::{StartError, Stop};
 use synod_engine::{self as engine, DirectoryState};
 
 /// Imports or refuses existing data, and returns the origin to record and publish. `position` is
@@ -23,7 +24,7 @@ pub(crate) fn examine(
     directory: DirectoryState,
     founders: &Members,
     recorded: Option<Origin>,
-) -> Result<Option<Origin>, Error> {
+) -> Result<Option<Origin>, StartError> {
     if shared.application.storage == Storage::Memory {
         return Ok(None);
     }
@@ -39,7 +40,7 @@ pub(crate) fn examine(
     // unknown.
     let checked_at = if position.index == 0 { u64::MAX } else { position.index };
     shared.files_checked_at.store(checked_at, SeqCst);
-    machine.examine_files(start).map_err(Error::start)
+    machine.examine_files(start).map_err(|error| Stop::of_applier(&*error).into())
 }
 
 /// Whether the files at `position` are new, although the node's snapshot relies on earlier files.
@@ -60,7 +61,7 @@ pub(crate) fn check_not_ahead(
     config: &Config<AnyOptions>,
     found: &Recovered<AnyRecord>,
     position: Position,
-) -> Result<(), Error> {
+) -> Result<(), StartError> {
     let has_whole_log = !matches!(found.condition, Condition::Damaged(_))
         && engine::can_continue_alone(protocol, config.id, &config.members);
     if position.index <= found.applied.0 || !has_whole_log {
@@ -70,7 +71,7 @@ pub(crate) fn check_not_ahead(
     if position.index <= status.last.0 || !status.members.all().eq([config.id]) {
         return Ok(());
     }
-    Err(Error::start(format!(
+    Err(StartError::foreign_data(format!(
         "the state machine's files have commands up to index {}, but the log ends at {}: they \
          belong to another cluster, or the data directory is an older copy; check both paths",
         position.index, status.last.0

@@ -22,7 +22,7 @@ pub(super) fn restored(program: &Program, capture: Capture) -> Result<Box<dyn In
         index: at.0,
         applied: head.applied,
         state: Some(state),
-        origins: Vec::new(),
+        history: None,
     })?;
     Ok(founder)
 }

@@ -10,6 +10,7 @@ use std::{env, fs, io, thread};
 
 use synod_node::machine_mutants;
 use synod_sim::any_family::AnyFamily;
+use synod_sim::faults::{FaultKind, FaultSet};
 use synod_sim::oracle::Violation;
 use synod_sim::swarm::{self, RunOptions};
 use synod_sim::trace::{Filter, Recorder, TraceEvent, TraceKind};
@@ -40,11 +41,13 @@ pub struct Campaign {
     pub(super) duration: Duration,
 }
 
-/// Runs all seeds, with these options of the protocol.
+/// Runs all seeds, with these options of the protocol. With a `focus`, each seed has a second run with
+/// only those kinds of faults.
 pub(super) fn run(
     family: &'static dyn AnyFamily,
     campaign: &Campaign,
     options: &[(&str, &str)],
+    focus: &[FaultKind],
 ) -> Result<Summary, Failure> {
     let options = RunOptions {
         safety: campaign.duration,
@@ -74,6 +77,15 @@ pub(super) fn run(
         summary.holds += setup.counts.holds.get();
         summary.slow_installs += setup.counts.slow_installs.get();
         summary.failed_installs += setup.counts.failed_installs.get();
+        if focus.is_empty() {
+            continue;
+        }
+        let faults = focus.iter().copied().fold(FaultSet::NONE, FaultSet::with);
+        let options = RunOptions { faults, ..options };
+        let outcome = run_seed(family, &setup, seed, &options, Recorder::default());
+        if let Some(violation) = outcome.violation {
+            return Err(investigate(family, &setup, seed, &options, violation));
+        }
     }
     Ok(summary)
 }

@@ -4,15 +4,13 @@
 //! determines each run.
 //!
 //! ```
-//! # use synod::{BoxError, StateMachine};
-//! # #[derive(Clone, Debug, Default, PartialEq)]
+//! # use synod::StateMachine;
+//! # #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
 //! # struct Counter(u64);
 //! # impl StateMachine for Counter {
 //! #     type Command = u64;
 //! #     type Reply = u64;
 //! #     fn apply(&mut self, amount: u64) -> u64 { self.0 += amount; self.0 }
-//! #     fn snapshot(&self) -> Vec<u8> { synod::encode(&self.0) }
-//! #     fn restore(&mut self, bytes: &[u8]) -> Result<(), BoxError> { self.0 = synod::decode(bytes)?; Ok(()) }
 //! # }
 //! use synod::sim::Simulation;
 //!
@@ -54,6 +52,7 @@ use std::time::Duration;
 pub use protocols::Simulate;
 pub use report::{Failure, FailureKind, Summary};
 pub use synod_core::Rng;
+pub use synod_sim::family::Promise;
 
 use self::campaign::Campaign;
 use self::program::{Program, Value};

@@ -8,7 +8,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use super::difference::shorten;
 use super::libc_hooks::crash_point;
 use crate::error::panic_message;
-use crate::{BoxError, Commit, DiskStateMachine, Position, StateView};
+use crate::state::batch::transact;
+use crate::{Batch, BoxError, DiskStateMachine, Key, StateView};
 
 pub(super) struct Probe<S> {
     pub(super) machine: S,
@@ -39,38 +40,33 @@ impl<S: DiskStateMachine<Command: Debug>> DiskStateMachine for Probe<S> {
     const FEATURE_LEVEL: u64 = S::FEATURE_LEVEL;
     const IS_IN_MEMORY: bool = S::IS_IN_MEMORY;
 
-    fn applied_position(&self) -> Result<Position, BoxError> {
-        self.machine.applied_position()
+    fn new_in_memory() -> Option<Self> {
+        Some(Probe { machine: S::new_in_memory()?, syncs: 0 })
     }
 
-    fn has_data(&self) -> Result<Option<bool>, BoxError> {
+    fn has_data(&self) -> Result<bool, BoxError> {
         self.machine.has_data()
     }
 
-    fn apply_transaction(
-        &mut self,
-        index: u64,
-        commands: Vec<S::Command>,
-        finish: impl FnOnce(Vec<S::Reply>) -> Result<Commit, BoxError>,
-    ) -> Result<(), BoxError> {
-        if !S::IS_IN_MEMORY {
-            let finish = |replies| {
-                crash_point();
-                finish(replies)
-            };
-            return naming(commands, |all| self.machine.apply_transaction(index, all, finish));
-        }
-        // Without a transaction, commands can be applied singly, so a failure names the exact one.
-        let mut replies = Vec::new();
-        for command in commands {
-            replies.extend(naming(vec![command], |one| self.machine.apply_batch(index, one))?);
-        }
-        finish(replies)?;
-        Ok(())
+    fn record(&self, key: Key) -> Result<Option<Vec<u8>>, BoxError> {
+        self.machine.record(key)
     }
 
-    fn stored_reply(&self, client: u64) -> Result<Option<Vec<u8>>, BoxError> {
-        self.machine.stored_reply(client)
+    fn apply_transaction(&mut self, batch: Batch<Self>) -> Result<(), BoxError> {
+        if S::IS_IN_MEMORY {
+            // Without a transaction, commands can be applied singly, so a failure names the exact
+            // one.
+            let finish = |mut replies: Vec<S::Reply>| (replies.remove(0), Vec::new());
+            let apply =
+                |command| naming(vec![command], |one| transact(&mut self.machine, one, finish));
+            return batch.run(apply).map(drop);
+        }
+        let Batch { commands, finish } = batch;
+        let finish = |replies| {
+            crash_point();
+            finish(replies)
+        };
+        naming(commands, |all| self.machine.apply_transaction(Batch::new(all, finish)))
     }
 
     fn sync_commits(&mut self) -> Result<(), BoxError> {
@@ -84,7 +80,7 @@ impl<S: DiskStateMachine<Command: Debug>> DiskStateMachine for Probe<S> {
 
     fn install_snapshot(
         &mut self,
-        position: Position,
+        position: &[u8],
         snapshot: &mut dyn Read,
     ) -> Result<(), BoxError> {
         self.machine.install_snapshot(position, snapshot)

@@ -23,13 +23,15 @@ use super::report::FailureKind;
 use super::setup::{Setup, call};
 use super::slowness::{InstallFaults, Notices, SlowInstall, Slowness};
 use crate::disk_machine::Storage;
-use crate::state::founding::Founding;
+use crate::state::founding::{Creator, Founding};
 use crate::state::jobs::{Capture, Job, Restore};
 use crate::state::origin::{Origin, StartKind};
-use crate::state::replicated::{Replicated, SharedState, StateHost};
+use crate::state::position::Position;
+use crate::state::replicated::{Replicated, StateHost};
 use crate::state::replies::Ticket;
+use crate::state::shared::SharedState;
 use crate::state::views::StateCopy;
-use crate::{BoxError, Error, Position};
+use crate::{BoxError, Cause, Error};
 
 /// The units of the error of a node's system clock, each with its length in seconds. A clock is
 /// between 10 units behind and 30 units ahead.
@@ -44,6 +46,9 @@ const BACKUP_INTERVAL: u64 = 32;
 
 /// The most parts into which an initial state is divided.
 const INITIAL_STATE_PARTS: usize = 32;
+
+/// The founder that creates the cluster, in runs in which it has an import in memory.
+const CREATOR: NodeId = NodeId(1);
 
 /// What the nodes of a run share, and what each leaves for its next start.
 pub(super) struct SharedRunState {
@@ -60,6 +65,9 @@ pub(super) struct SharedRunState {
     pub(super) varies_initial_state: bool,
     /// Whether any node has applied the publication that chooses one of those states.
     pub(super) is_founded: Cell<bool>,
+    /// Whether only the [`CREATOR`] may found the state. That ends with the faults, because the
+    /// cluster must then recover even without that node.
+    pub(super) awaits_creator: Cell<bool>,
     pub(super) install_faults: InstallFaults,
 }
 
@@ -164,8 +172,12 @@ impl Process {
         let start =
             last.as_ref().map_or(StartKind::NewMember, |last| StartKind::Restart(last.origin));
         let instance = (program.open)(&last.map(|last| last.files).unwrap_or_default());
-        let instance =
+        let mut instance =
             instance.unwrap_or_else(|error| panic!("{name} cannot open its files: {error}"));
+        // The other runs stand for a cluster that still has a member of 0.6.
+        if !run.setup.seed.is_multiple_of(3) {
+            instance.enable_guards();
+        }
         let shared = Arc::<SharedState>::default();
         let host = Arc::new(SimulatedHost {
             instance: Mutex::new(instance),
@@ -225,9 +237,10 @@ impl Process {
         Ok(Some(Origin::Data))
     }
 
-    /// Gives every second process, on average, another state in memory to start with.
+    /// Gives every second process, on average, another state in memory to start with. The creator
+    /// keeps its import until the log has it, as a real node does in a file.
     fn vary_initial_state(&mut self) -> Result<(), BoxError> {
-        if self.rng.chance(0.5) {
+        if self.rng.chance(0.5) || (self.node == CREATOR && !self.run.is_founded.get()) {
             for command in self.run.imported.borrow().iter() {
                 self.host.instance.lock().apply_unreplicated(command)?;
             }
@@ -253,7 +266,15 @@ impl Process {
         self.drain(FailureKind::SnapshotLosesState);
         let contents = &self.run.setup.contents;
         let new = (self.program.open)(&Image::default()).expect("it has opened before");
-        if *call(contents, &**self.host.instance.lock()) == *call(contents, &*new) {
+        let empty = call(contents, &*new);
+        if *call(contents, &**self.host.instance.lock()) == *empty {
+            let imported = self.run.imported.borrow();
+            let has_data = imported.iter().all(|command| new.apply_unreplicated(command).is_ok())
+                && *call(contents, &*new) != *empty;
+            if has_data && self.run.awaits_creator.get() {
+                let message = "the cluster has begun empty, although its creator had data";
+                self.fail(FailureKind::SnapshotLosesState, message);
+            }
             return;
         }
         self.run.setup.counts.imports.set(1);
@@ -268,7 +289,12 @@ impl Process {
         let is_divided = self.run.varies_initial_state && self.run.setup.seed.is_multiple_of(2);
         let parts = if is_divided { INITIAL_STATE_PARTS } else { 1 };
         let own = self.host.instance.lock().own_value();
-        let founding = Founding::new(self.node, own).in_parts(parts);
+        let creator = match self.run.awaits_creator.get() {
+            true if self.node == CREATOR => Creator::Me,
+            true => Creator::Another,
+            false => Creator::Leader,
+        };
+        let founding = Founding::new(self.node, creator, own).in_parts(parts);
         Replicated::new(self.shared.clone(), self.host.clone(), self.program.storage, founding)
     }
 
@@ -471,7 +497,7 @@ impl Process {
     fn results(&self, tickets: &mut [Ticket]) -> Results {
         let result = |ticket: &mut Ticket| match (self.program.result)(ticket)? {
             (_, bytes) if self.is_older => (self.run.setup.present.decode_reply)(&bytes)
-                .map_err(|error| Error::ReplyLost(error.to_string())),
+                .map_err(|error| Error::ReplyLost { cause: Cause::text(error) }),
             (reply, _) => Ok(reply),
         };
         tickets.iter_mut().map(result).collect()

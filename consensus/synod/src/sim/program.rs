@@ -18,12 +18,14 @@ use super::probe::Probe;
 use crate::disk_machine::Storage;
 use crate::encoding::Format;
 use crate::state::applier::Applier;
+use crate::state::batch::transact;
 use crate::state::initial::OwnValue;
 use crate::state::jobs::{Capture, Jobs, Purpose, Restore};
 use crate::state::machine_lock::MachineLock;
 use crate::state::origin::{Origin, StartKind};
+use crate::state::position::{Position, PositionRecord};
 use crate::state::replies::Ticket;
-use crate::{BoxError, Commit, DiskStateMachine, Error, Position};
+use crate::{BoxError, DiskStateMachine, Error};
 
 /// A state or a reply.
 pub(super) type Value = Rc<dyn Comparable>;
@@ -62,7 +64,7 @@ pub(super) struct Program {
     pub(super) commands: Box<dyn Fn() -> Generator>,
     /// Decodes a command, and formats it for a report.
     pub(super) describe: fn(&[u8]) -> Result<String, BoxError>,
-    /// Takes the result of a command without waiting; `Error::Timeout` if there is none.
+    /// Takes the result of a command without waiting; `Error::InDoubt` if there is none.
     pub(super) result: fn(&mut Ticket) -> Result<Reply, Error>,
     pub(super) decode_reply: fn(&[u8]) -> Result<Value, BoxError>,
 }
@@ -108,7 +110,7 @@ impl Program {
                     let bytes = Format::Named.encode(&reply).unwrap_or_default();
                     (Rc::new(reply) as Value, bytes)
                 }),
-                _ => Err(Error::Timeout),
+                _ => Err(Error::TIMED_OUT),
             },
             decode_reply: |bytes| Ok(Rc::new(crate::decode::<S::Reply>(bytes)?)),
         }
@@ -123,6 +125,7 @@ pub(super) trait Instance: Send {
     fn position(&self) -> Position;
     fn own_value(&self) -> Option<OwnValue>;
     fn examine_files(&mut self, start: StartKind) -> Result<Option<Origin>, BoxError>;
+    fn enable_guards(&mut self);
     /// Takes a view, as for a backup.
     fn capture(&mut self) -> Result<Capture, BoxError>;
     /// Applies an encoded command without a position, as a program without replication would.
@@ -169,7 +172,11 @@ impl<S: DiskStateMachine<Command: Debug>> Instance for TypedInstance<S> {
     }
 
     fn examine_files(&mut self, start: StartKind) -> Result<Option<Origin>, BoxError> {
-        self.applier.examine_files(start, 0).map_err(renamed::<S>)
+        self.applier.examine_files(start).map_err(renamed::<S>)
+    }
+
+    fn enable_guards(&mut self) {
+        self.applier.enable_guards();
     }
 
     fn capture(&mut self) -> Result<Capture, BoxError> {
@@ -179,7 +186,7 @@ impl<S: DiskStateMachine<Command: Debug>> Instance for TypedInstance<S> {
     fn apply_unreplicated(&self, command: &[u8]) -> Result<(), BoxError> {
         let commands = vec![Format::Named.command(command)?];
         self.machine.write(|probe| {
-            probe.apply_transaction(0, commands, |_| Ok(Commit::default()))?;
+            transact(probe, commands, |_| ((), Vec::new()))?;
             probe.sync_commits()
         })
     }
@@ -202,6 +209,7 @@ impl<S: DiskStateMachine<Command: Debug>> Instance for TypedInstance<S> {
     }
 
     fn install(&self, position: Position, mut snapshot: &[u8]) -> Result<(), BoxError> {
-        self.machine.write(|probe| probe.install_snapshot(position, &mut snapshot))
+        let record = PositionRecord { position, history: None }.to_bytes();
+        self.machine.write(|probe| probe.install_snapshot(&record, &mut snapshot))
     }
 }

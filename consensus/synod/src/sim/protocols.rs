@@ -7,11 +7,17 @@ use std::time::Duration;
 use synod_core::{Described, Order, Rng};
 use synod_sim::any_family::erase;
 use synod_sim::families::Simulated;
-use synod_sim::family::{Consistency, Disruption, Family};
+use synod_sim::family::{Consistency, Disruption, Family, Promise};
+use synod_sim::faults::FaultKind;
 
 use super::campaign::{self, Campaign};
 use super::report::{Failure, Summary};
 use crate::protocol::{MultiPaxos, Paxos, PrimaryBackup, Raft};
+
+/// The faults that show a message which was sent before its record was durable. Among all other
+/// kinds, they seldom meet the moment between the two.
+const POWER_FAULTS: [FaultKind; 4] =
+    [FaultKind::Power, FaultKind::Blackout, FaultKind::CrashPoint, FaultKind::SlowDisk];
 
 /// A protocol that can be simulated. It must deliver in one order, never undo a decision, and serve
 /// linearizable reads.
@@ -29,11 +35,25 @@ pub trait Simulate: Described + 'static {
     /// time.
     fn timeout(options: &Self::Options) -> Duration;
 
-    /// Our protocols override this, because the simulator also checks their logs and promises.
+    /// What `sender` must remember across a crash once it has sent this message, such as a vote or
+    /// an acknowledged entry. With this and [`forgot`](Self::forgot), the simulator reports a
+    /// message that was sent before its record was durable at the sender's next start, and need not
+    /// wait for a lost command.
+    fn promise(_message: &Self::Message, _sender: &Self) -> Option<Promise> {
+        None
+    }
+
+    /// Describes how `replica` has broken its promise; `None` if it has kept it. It is called after
+    /// a restart, and whenever the replica makes another promise.
+    fn forgot(_promised: &Promise, _replica: &Self) -> Option<String> {
+        None
+    }
+
+    /// Our protocols override this, because the simulator also checks their logs.
     #[doc(hidden)]
     fn simulate(campaign: &Campaign) -> Result<Summary, Failure> {
         const { assert!(matches!(Self::ORDER, Order::Total), "a state machine needs a total order") };
-        campaign::run(erase::<Custom<Self>>(), campaign, &[])
+        campaign::run(erase::<Custom<Self>>(), campaign, &[], &POWER_FAULTS)
     }
 }
 
@@ -50,6 +70,14 @@ impl<P: Simulate> Family for Custom<P> {
 
     fn options(rng: &mut Rng) -> P::Options {
         P::options(rng)
+    }
+
+    fn promise(message: &P::Message, sender: &P) -> Option<Promise> {
+        P::promise(message, sender)
+    }
+
+    fn forgot(promised: &Promise, replica: &P) -> Option<String> {
+        P::forgot(promised, replica)
     }
 
     fn election_timeout(options: &P::Options) -> Duration {
@@ -74,7 +102,7 @@ macro_rules! built_in {
             }
 
             fn simulate(campaign: &Campaign) -> Result<Summary, Failure> {
-                campaign::run(erase::<Simulated<Self>>(), campaign, &$options)
+                campaign::run(erase::<Simulated<Self>>(), campaign, &$options, &[])
             }
         }
     )* };

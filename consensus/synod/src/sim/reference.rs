@@ -15,8 +15,9 @@ use super::difference::{between, shorten};
 use super::program::{Instance, Program, Value};
 use super::report::FailureKind;
 use super::setup::{Model, Setup, call};
+use crate::Error;
 use crate::state::payload::Commands;
-use crate::{Error, Position};
+use crate::state::position::Position;
 
 /// The number of proposals between two checks that a snapshot restores the state. Without them,
 /// snapshots would be checked only after certain faults.
@@ -39,7 +40,7 @@ pub(super) struct Reference {
     setup: Setup,
     /// The steps by their whole position, with its digest. A simulated operator's mistake with a
     /// data directory may create a second history, which has other proposals at the same indexes.
-    steps: BTreeMap<[u8; 24], Step>,
+    steps: BTreeMap<Position, Step>,
     /// The last position of the history that the model follows.
     last: Position,
     model: Option<Model>,
@@ -89,7 +90,7 @@ impl Reference {
     }
 
     fn step(&self, position: Position) -> Option<&Step> {
-        self.steps.get(&position.to_bytes())
+        self.steps.get(&position)
     }
 
     pub(super) fn has(&self, position: Position) -> bool {
@@ -137,7 +138,7 @@ impl Reference {
                 ),
             );
         }
-        self.steps.insert(position.to_bytes(), step);
+        self.steps.insert(position, step);
         self.last = position;
         if self.steps.len().is_multiple_of(SNAPSHOT_TEST_INTERVAL) {
             match self.setup.copy_of(machine) {

@@ -19,7 +19,8 @@ use super::reference::Results;
 use super::report::FailureKind;
 use crate::state::origin::Origin;
 use crate::state::payload::Commands;
-use crate::state::replicated::{PendingSnapshot, Receipt, Replicated};
+use crate::state::pending::PendingSnapshot;
+use crate::state::replicated::{Receipt, Replicated};
 use crate::state::replies::Replies;
 use crate::state::version::Version;
 
@@ -185,7 +186,12 @@ impl Auditable for CheckedMachine {
     }
 
     fn pass_time(&mut self, now: Time, faults_end: Time) {
-        self.process.get_mut().pass_time(now, faults_end);
+        let process = self.process.get_mut();
+        process.pass_time(now, faults_end);
+        if now >= faults_end {
+            process.run.awaits_creator.set(false);
+            self.inner.forget_creator();
+        }
     }
 
     fn has_failed(&self) -> bool {

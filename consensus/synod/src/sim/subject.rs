@@ -89,8 +89,11 @@ impl MachineSubject {
             Some((id, bytes, level)) if is_retry => (Some(*id), bytes.clone(), *level),
             _ => {
                 let (bytes, level) = self.command(rng);
-                let id =
-                    RequestId { client: rng.below(CLIENTS), sequence: self.requests.len() as u64 };
+                let id = RequestId {
+                    client: rng.below(CLIENTS),
+                    sequence: self.requests.len() as u64,
+                    issued: 0,
+                };
                 let id = rng.chance(0.3).then_some(id);
                 if let Some(id) = id {
                     self.requests.push((id, bytes.clone(), level));
@@ -139,6 +142,7 @@ impl Subject for MachineSubject {
                 notices: RefCell::default(),
                 varies_initial_state,
                 is_founded: Cell::new(false),
+                awaits_creator: Cell::new(varies_initial_state),
                 install_faults: InstallFaults::of(plan),
             }),
             founders: if setup.present.level > 0 { plan.nodes as usize } else { 0 },

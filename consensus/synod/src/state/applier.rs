@@ -8,6 +8,7 @@ use std::any::type_name;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use synod_core::mutant;
 
@@ -18,12 +19,13 @@ use super::jobs::{Capture, CommittedProposal, Job, Jobs, Purpose, Restore};
 use super::machine_lock::MachineLock;
 use super::mutants::Mutant;
 use super::origin::{Origin, StartKind};
+use super::position::{Position, PositionRecord};
 use super::sessions::RequestStatus;
 use super::snapshot::AppliedPart;
 use super::views::without_panic;
 use crate::encoding::Format;
-use crate::error::with_source;
-use crate::{BoxError, Commit, DiskStateMachine, Error, Position, StateView};
+use crate::error::ForeignData;
+use crate::{BoxError, Cause, DiskStateMachine, Error, Key, StateView};
 
 /// Bytes of commands after which a batch for a state machine with files takes no more.
 const TRANSACTION_BYTES_MAX: usize = 512 << 10;
@@ -49,16 +51,27 @@ pub(crate) struct Applier<S> {
     lead: Lead,
     /// What the files hold, as long as they belong to no cluster.
     origin: Origin,
+    /// The identity of the cluster's history, once the log or a snapshot has shown it.
+    history: Option<u64>,
+    /// The history that the state machine's files name.
+    files_history: Option<u64>,
 }
 
 impl<S: DiskStateMachine> Applier<S> {
     pub(crate) fn new(machine: Arc<MachineLock<S>>) -> Result<Self, BoxError> {
-        let position =
-            machine.read(S::applied_position).map_err(failed::<S>("read its position"))?;
+        let PositionRecord { position, history: files_history } =
+            machine.read(PositionRecord::read).map_err(failed::<S>("read its position"))?;
         mutant!(AppliesAgain => let position = Position::default());
         let lead = if position.index > 0 { Lead::OwnFiles } else { Lead::None };
         let applied = AppliedPart { position, ..AppliedPart::default() };
-        Ok(Applier { machine, applied, lead, origin: Origin::Unknown })
+        Ok(Applier {
+            machine,
+            applied,
+            lead,
+            origin: Origin::Unknown,
+            history: None,
+            files_history,
+        })
     }
 
     pub(crate) fn position(&self) -> Position {
@@ -81,9 +94,19 @@ impl<S: DiskStateMachine> Applier<S> {
         own.inspect_err(warn).ok()
     }
 
-    fn initialize(&self, initial: InitialState) -> Result<(), BoxError> {
+    /// The number of requests that the sessions have recorded.
+    pub(crate) fn recorded_requests(&self) -> u64 {
+        self.applied.sessions.recorded()
+    }
+
+    pub(crate) fn enable_guards(&mut self) {
+        self.applied.sessions.has_guards = true;
+    }
+
+    /// Gives a state machine in memory its initial state. Call it before the first command.
+    pub(crate) fn initialize(&self, initial: InitialState) -> Result<(), BoxError> {
         mutant!(KeepsOwnInitialState => return Ok(()));
-        self.machine.write(|machine| initial.impose_on(machine))
+        self.machine.change(|machine| initial.impose_on(machine))
     }
 
     /// Whether the state machine has files that belong to no cluster yet.
@@ -92,12 +115,8 @@ impl<S: DiskStateMachine> Applier<S> {
     }
 
     /// Examines the files before the first job, and imports those of an only founder. Returns the
-    /// [origin](super::origin) to publish. `build` identifies this program.
-    pub(crate) fn examine_files(
-        &mut self,
-        start: StartKind,
-        build: u64,
-    ) -> Result<Option<Origin>, BoxError> {
+    /// [origin](super::origin) to publish.
+    pub(crate) fn examine_files(&mut self, start: StartKind) -> Result<Option<Origin>, BoxError> {
         if S::IS_IN_MEMORY {
             return Ok(None);
         }
@@ -107,18 +126,19 @@ impl<S: DiskStateMachine> Applier<S> {
             return Ok(recorded);
         }
         assert_eq!(self.position().index, 0, "files with commands need their data directory");
-        let unreadable = failed::<S>("check its files for data");
+        let has_data = self.machine.read(S::has_data);
+        let has_data = has_data.map_err(failed::<S>("check its files for data"))?;
         let must_be_empty =
             matches!(start, StartKind::NewMember | StartKind::Restart(Some(Origin::Empty)));
-        if must_be_empty && self.machine.read(S::has_data).map_err(&unreadable)? == Some(true) {
+        if must_be_empty && has_data {
             return Err(unknown_data::<S>().into());
         }
         if !self.has_unclaimed_files() {
             // The files were the initial state of a cluster that is gone, and never got a command.
+            self.files_history = None;
             self.store_position(Position::default())?;
         }
-        self.origin =
-            self.machine.write(|machine| Origin::of(machine, build)).map_err(unreadable)?;
+        self.origin = if has_data { Origin::Data } else { Origin::Empty };
         if start == StartKind::OnlyFounder {
             self.store_position(Position::INITIAL)?;
         }
@@ -132,13 +152,13 @@ impl<S: DiskStateMachine> Applier<S> {
             return Ok(());
         }
         if self.origin.differs_from(clusters) {
-            return Err(format!(
+            let why = format!(
                 "the files of `{}` differ from those that the cluster began with; check their path. \
                  To replicate existing data, found a new cluster with one node, and add nodes with \
-                 new files. If all founders had new files, implement `DiskStateMachine::has_data`",
+                 new files",
                 type_name::<S>()
-            )
-            .into());
+            );
+            return Err(ForeignData(why).into());
         }
         self.store_position(Position::INITIAL)
     }
@@ -146,12 +166,49 @@ impl<S: DiskStateMachine> Applier<S> {
     /// Gives files without commands another position, durably.
     fn store_position(&mut self, position: Position) -> Result<(), BoxError> {
         assert_eq!((self.position().index, position.index), (0, 0), "no command is passed over");
-        let finish = |_| Ok(Commit { position, replies: Vec::new() });
-        let stored = self.machine.write(|machine| machine.apply_transaction(0, Vec::new(), finish));
+        self.commit_record(position)?;
+        self.sync_files()?;
+        self.check_position("apply_transaction")
+    }
+
+    /// Runs a transaction that only stores a position.
+    fn commit_record(&mut self, position: Position) -> Result<(), BoxError> {
+        let record = self.record_at(position);
+        let finish = |_| ((), vec![(Key::Position, Some(record.to_bytes()))]);
+        let stored = self.machine.change(|machine| batch::transact(machine, Vec::new(), finish));
         stored.map_err(failed::<S>("commit a batch without commands"))?;
         self.applied.position = position;
-        self.sync_files()?;
-        self.check_position("commit_batch")
+        self.files_history = record.history;
+        Ok(())
+    }
+
+    fn record_at(&self, position: Position) -> PositionRecord {
+        let history = self.history.filter(|_| self.applied.sessions.has_guards);
+        PositionRecord { position, history: history.or(self.files_history) }
+    }
+
+    /// Refuses the files of another cluster, before a command or a snapshot can change them.
+    fn check_history(&mut self, history: u64) -> Result<(), ForeignData> {
+        self.history = Some(history);
+        if S::IS_IN_MEMORY || self.files_history.is_none_or(|own| own == history) {
+            return Ok(());
+        }
+        Err(ForeignData(format!(
+            "the files of `{}` belong to another cluster; check their path. Put this node's files \
+             back; or move these files away, so that the node gets the state from a peer",
+            type_name::<S>()
+        )))
+    }
+
+    /// Adds the history to the position in the files, so that idle files are protected too. Files
+    /// that are ahead of the log have yet to prove that they are this cluster's.
+    fn name_history_in_files(&mut self) -> Result<(), BoxError> {
+        let are_claimed = !S::IS_IN_MEMORY && !self.has_unclaimed_files();
+        let is_missing = self.record_at(self.position()).history != self.files_history;
+        if are_claimed && is_missing && self.lead != Lead::OwnFiles {
+            self.commit_record(self.position())?;
+        }
+        Ok(())
     }
 
     /// Does the next job, and returns whether there was one. After an error the node must stop.
@@ -167,14 +224,25 @@ impl<S: DiskStateMachine> Applier<S> {
             Some(Job::Restore(restore)) => self.restore(*restore)?,
             Some(Job::CheckOrigin(origin)) => self.check_origin(origin)?,
             Some(Job::Initialize(initial)) => self.initialize(initial)?,
+            Some(Job::RefuseImport) => return Err(import_lost::<S>().into()),
+            Some(Job::CheckHistory(history)) => self.check_history(history)?,
+            Some(Job::EnableGuards) => self.enable_guards(),
             Some(Job::Capture(purpose, then)) => then(self.capture(purpose)?),
             // Every command in the files was committed before this start, so the log must have
             // reached the last of them by now.
-            Some(Job::CaughtUp) if self.lead == Lead::OwnFiles => return Err(self.foreign_files()),
+            Some(Job::CaughtUp) if self.lead == Lead::OwnFiles => {
+                return Err(self.foreign_files().into());
+            }
             Some(Job::CaughtUp) => {}
         }
-        jobs.finish(1);
+        self.name_history_in_files()?;
+        self.finish(jobs, 1);
         Ok(true)
+    }
+
+    fn finish(&self, jobs: &Jobs, count: usize) {
+        jobs.recorded_requests.store(self.recorded_requests(), Relaxed);
+        jobs.finish(count);
     }
 
     /// Returns `first` and the waiting commands that can share one transaction with it.
@@ -213,10 +281,12 @@ impl<S: DiskStateMachine> Applier<S> {
             self.use_level(committed.commands.level)?;
             self.applied.position = committed.position;
         }
-        let results = self
-            .machine
-            .write(|machine| batch::apply(machine, &mut self.applied.sessions, &batch))?;
-        jobs.finish(batch.len());
+        let record = self.record_at(self.position());
+        let sessions = &mut self.applied.sessions;
+        let results =
+            self.machine.change(|machine| batch::apply(machine, sessions, &batch, record))?;
+        self.files_history = record.history;
+        self.finish(jobs, batch.len());
         for (committed, results) in batch.into_iter().zip(results) {
             if let Some(replies) = committed.replies {
                 replies.send(results);
@@ -231,14 +301,13 @@ impl<S: DiskStateMachine> Applier<S> {
             self.lead = Lead::None;
         } else if committed.position.order() >= self.position().order() {
             // The log has passed the state machine's last command without containing it.
-            return Err(self.foreign_files());
+            return Err(self.foreign_files().into());
         }
         self.use_level(committed.commands.level)?;
         self.recover_sessions(&committed)?;
         if let Some(replies) = committed.replies {
-            // The commands are not run again, so they have no replies. A timeout tells the callers
-            // that they may have been applied.
-            replies.fail(Error::Timeout);
+            // The commands are not run again, so they have no replies.
+            replies.fail(Error::TIMED_OUT);
         }
         Ok(())
     }
@@ -248,16 +317,18 @@ impl<S: DiskStateMachine> Applier<S> {
     fn recover_sessions(&mut self, committed: &CommittedProposal) -> Result<(), BoxError> {
         let sessions = &mut self.applied.sessions;
         let mut clients = BTreeSet::new();
-        for id in committed.commands.iter().filter_map(|(id, _)| id) {
+        for (id, command) in committed.commands.iter() {
+            let Some(id) = id else { continue };
             mutant!(SkipsSessions => continue);
-            if matches!(sessions.look_up(id), RequestStatus::New) {
-                sessions.record(id);
+            let checksum = committed.commands.format.checksum(command);
+            if matches!(sessions.look_up(id, checksum), RequestStatus::New) {
+                sessions.record(id, checksum);
                 clients.insert(id.client);
             }
         }
         mutant!(ForgetsStoredReplies => clients.clear());
         for client in clients {
-            let stored = self.machine.read(|machine| machine.stored_reply(client));
+            let stored = self.machine.read(|machine| machine.record(Key::Reply(client)));
             let stored = stored.map_err(failed::<S>("read a reply"))?;
             sessions.recover(client, &stored.unwrap_or_default());
         }
@@ -280,15 +351,14 @@ impl<S: DiskStateMachine> Applier<S> {
     }
 
     /// The error for a state machine whose files do not belong to this log.
-    fn foreign_files(&self) -> BoxError {
-        format!(
+    fn foreign_files(&self) -> ForeignData {
+        ForeignData(format!(
             "the files of `{}` have a command at index {} that the cluster's log has not: they belong to another cluster, \
              or the data directory is an older copy. Put back files that belong together; or move the state machine's \
              files away, so that the node rebuilds them",
             type_name::<S>(),
             self.position().index
-        )
-        .into()
+        ))
     }
 
     /// Continues from a snapshot.
@@ -297,7 +367,11 @@ impl<S: DiskStateMachine> Applier<S> {
     /// snapshot would not repair therefore have the kind `Other`, and files that it must not
     /// replace give `AlreadyExists`.
     pub(crate) fn restore(&mut self, restore: Restore) -> io::Result<()> {
-        let Restore { index, applied, state, origins } = restore;
+        let Restore { index, applied, state, history } = restore;
+        if let Some(history) = history {
+            let foreign = |error| io::Error::new(io::ErrorKind::AlreadyExists, error);
+            self.check_history(history).map_err(foreign)?;
+        }
         self.use_level(applied.level).map_err(io::Error::other)?;
         let own = self.position();
         let needed = applied.position;
@@ -319,32 +393,29 @@ impl<S: DiskStateMachine> Applier<S> {
             self.applied = AppliedPart { position: own, ..applied };
             return Ok(());
         }
-        if self.has_unclaimed_files() && self.origin.is_foreign_to(&origins) {
+        if self.has_unclaimed_files() && self.origin == Origin::Data {
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, unknown_data::<S>()));
         }
         let Some(mut state) = state else { return Err(self.files_behind(needed)) };
-        let is_known = self.origin == Origin::Empty || origins.contains(&self.origin);
-        if self.has_unclaimed_files() && !is_known {
-            tracing::warn!(
-                "replacing the state machine's files with the cluster's state; implement \
-                 `DiskStateMachine::has_data` to refuse files that are not empty"
-            );
-        }
-        let installed = self.machine.write(|machine| install_checked(machine, needed, &mut state));
-        // A read error comes first: the application may have ignored it, or reported it as its own.
-        if let Some(read_error) = state.error {
-            return Err(read_error);
-        }
-        installed
-            .map_err(failed::<S>("restore a snapshot that is intact on disk"))
-            .map_err(io::Error::other)?;
+        let history = self.history.filter(|_| applied.sessions.has_guards);
+        let record = PositionRecord { position: needed, history }.to_bytes();
+        self.machine.change(|machine| {
+            let installed = install_checked(machine, &record, &mut state);
+            // A read error comes first: the application may have ignored it, or reported it as its
+            // own.
+            if let Some(read_error) = state.error.take() {
+                return Err(read_error);
+            }
+            let failed = failed::<S>("restore a snapshot that is intact on disk");
+            installed.map_err(|error| io::Error::other(failed(error)))
+        })?;
         self.lead = if needed.index > index { Lead::PeersSnapshot } else { Lead::None };
         self.applied = applied;
         self.check_position("install_snapshot").map_err(io::Error::other)?;
         if self.has_unclaimed_files() {
             self.store_position(Position::INITIAL).map_err(io::Error::other)?;
         }
-        Ok(())
+        self.name_history_in_files().map_err(io::Error::other)
     }
 
     /// The error for files that end before the position up to which this node has synced its files.
@@ -361,37 +432,40 @@ impl<S: DiskStateMachine> Applier<S> {
             self.position().index,
             synced.index
         );
-        io::Error::new(io::ErrorKind::AlreadyExists, why)
+        io::Error::new(io::ErrorKind::AlreadyExists, ForeignData(why))
     }
 
     /// Checks that the method named `after` has stored the position that it was given. With a wrong
     /// position, a restart would skip commands or apply them twice.
-    fn check_position(&self, after: &str) -> Result<(), BoxError> {
-        let found = self.machine.read(S::applied_position)?;
-        let given = self.position();
-        if found == given || S::IS_IN_MEMORY {
+    fn check_position(&mut self, after: &str) -> Result<(), BoxError> {
+        if S::IS_IN_MEMORY {
+            return Ok(());
+        }
+        let found = self.machine.read(PositionRecord::read)?;
+        // A copy of a whole database may bring the history of the cluster that wrote the backup.
+        self.files_history = found.history;
+        if found.position == self.position() {
             return Ok(());
         }
         Err(format!(
-            "`{}::applied_position` returns {found:?}, but `{after}` was given {given:?}",
-            type_name::<S>()
+            "`{}::record` returns {:?} for `Key::Position`, but `{after}` was given {:?}",
+            type_name::<S>(),
+            found.position,
+            self.position()
         )
         .into())
     }
 
     /// Makes the state machine's files durable. The snapshot that follows does not contain the
     /// state, so they are the only copy once the log is truncated.
-    fn sync_files(&self) -> Result<(), String> {
+    fn sync_files(&self) -> Result<(), Cause> {
         mutant!(DropsLogBeforeSync => return Ok(()));
         self.machine.write(S::sync_commits).map_err(failed::<S>("sync its files"))
     }
 
     /// Captures the state between two jobs. The outer error stops the node; the inner error only
     /// fails this capture.
-    pub(crate) fn capture(
-        &mut self,
-        purpose: Purpose,
-    ) -> Result<Result<Capture, String>, BoxError> {
+    pub(crate) fn capture(&mut self, purpose: Purpose) -> Result<Result<Capture, Cause>, BoxError> {
         let view = |format: Format| {
             let view = without_panic(|| {
                 self.machine.write(|machine| format.scope(|| machine.state_view()))
@@ -400,13 +474,13 @@ impl<S: DiskStateMachine> Applier<S> {
         };
         let view = match purpose {
             // Digests are comparable only if all nodes take them at the same position.
-            Purpose::Comparison if self.lead != Lead::None => Err("it is catching up".to_owned()),
+            Purpose::Comparison if self.lead != Lead::None => Err(Cause::text("it is catching up")),
             Purpose::Comparison => view(Format::Sorted),
-            Purpose::Snapshot | Purpose::Copy if S::IS_IN_MEMORY => self.proved_view()?.map(Some),
+            Purpose::Snapshot | Purpose::Copy if S::IS_IN_MEMORY => self.proved_view().map(Some),
             Purpose::Copy => view(Format::Named),
             Purpose::Snapshot => {
                 self.sync_files()?;
-                self.check_position("commit_batch")?;
+                self.check_position("apply_transaction")?;
                 Ok(None)
             }
         };
@@ -415,33 +489,19 @@ impl<S: DiskStateMachine> Applier<S> {
 
     /// Takes a snapshot of a state in memory, and proves that it can be restored. Otherwise an
     /// unreadable snapshot would replace the log, and show only at the next start.
-    ///
-    /// There is no second state machine, so the running one restores the snapshot.
-    fn proved_view(&self) -> Result<Result<Box<dyn StateView>, String>, BoxError> {
-        let take = |machine: &mut S| {
-            let mut bytes = Vec::new();
-            without_panic(|| Format::Named.scope(|| machine.state_view())?.write_to(&mut bytes))
-                .map(|()| bytes)
+    fn proved_view(&self) -> Result<Box<dyn StateView>, Cause> {
+        // The node takes some snapshots unasked, so a method that only panics must not stop it.
+        let mut snapshot = Vec::new();
+        let take = |machine: &mut S| Format::Named.scope(|| machine.state_view());
+        without_panic(|| self.machine.write(take)?.write_to(&mut snapshot))
+            .map_err(failed::<S>("take a snapshot, so the log is kept"))?;
+        let restore = || {
+            let mut copy = S::new_in_memory().expect("the state is in memory");
+            copy.install_snapshot(&[], &mut &snapshot[..])
         };
-        self.machine.write(|machine| {
-            // The node takes some snapshots unasked, so a method that only panics must not stop it.
-            let snapshot = match take(machine) {
-                Ok(snapshot) => snapshot,
-                Err(error) => {
-                    return Ok(Err(failed::<S>("take a snapshot, so the log is kept")(error)));
-                }
-            };
-            let restore = || machine.install_snapshot(self.position(), &mut &snapshot[..]);
-            let Err(error) = without_panic(restore) else {
-                return Ok(Ok(Box::new(snapshot) as _));
-            };
-            let error = failed::<S>("restore its own snapshot, so the log is kept")(error);
-            // The node can continue only if the failed restore has left the state unchanged.
-            if take(machine)? != snapshot {
-                return Err(error.into());
-            }
-            Ok(Err(error))
-        })
+        without_panic(restore)
+            .map_err(failed::<S>("restore its own snapshot, so the log is kept"))?;
+        Ok(Box::new(snapshot))
     }
 }
 
@@ -453,15 +513,24 @@ pub(crate) fn missing_files(name: &str) -> String {
     )
 }
 
-fn unknown_data<S>() -> String {
-    format!(
+fn unknown_data<S>() -> ForeignData {
+    ForeignData(format!(
         "the files of `{}` hold data that the cluster does not know; check their path, or move them \
          away. To replicate that data, found a new cluster with this node alone, and then add nodes",
         type_name::<S>()
-    )
+    ))
+}
+
+fn import_lost<S>() -> ForeignData {
+    ForeignData(format!(
+        "this node has created the cluster with a `{}` that holds data, but another founder with \
+         `create_new` was first. Delete all data directories, and give `create_new` only to the \
+         founder with the data",
+        type_name::<S>()
+    ))
 }
 
 /// Returns a function that adds the state machine's type and the failed action to an error.
-fn failed<S>(action: &'static str) -> impl Fn(BoxError) -> String {
-    move |error| with_source(format!("`{}` cannot {action}: {error}", type_name::<S>()), error)
+fn failed<S>(action: &'static str) -> impl Fn(BoxError) -> Cause {
+    move |error| Cause::new(format_args!("`{}` cannot {action}", type_name::<S>()), error)
 }

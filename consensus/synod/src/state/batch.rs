@@ -4,11 +4,12 @@ use std::any::type_name;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::jobs::CommittedProposal;
+use super::position::PositionRecord;
 use super::replies::Results;
-use super::sessions::{NO_REPLY, RequestId, RequestStatus, Sessions};
+use super::sessions::{NO_REPLY, RequestStatus, Sessions};
+use crate::disk_machine::Records;
 use crate::encoding::Format;
-use crate::error::with_source;
-use crate::{BoxError, Commit, DiskStateMachine, Error, decode};
+use crate::{Batch, BoxError, Cause, DiskStateMachine, Error, Key, RequestId, decode};
 
 /// What becomes of a command with a request ID.
 enum Request {
@@ -16,8 +17,8 @@ enum Request {
     New(RequestId),
     /// The command is a retry. This holds the reply that was stored before this batch.
     Repeated(RequestId, Vec<u8>),
-    /// The client has sent a later request since, so the command is refused.
-    Superseded,
+    /// The command is not applied, and has no reply.
+    Failed(Error),
 }
 
 /// The place of a command in a batch.
@@ -39,44 +40,47 @@ struct BatchPlan<C> {
     clients: BTreeSet<u64>,
 }
 
-/// Applies a batch whose commands all have one format. Returns the results of each proposal.
+/// Applies a batch whose commands all have one format, and stores `record` with it. Returns the
+/// results of each proposal.
 pub(super) fn apply<S: DiskStateMachine>(
     machine: &mut S,
     sessions: &mut Sessions,
     batch: &[CommittedProposal],
+    record: PositionRecord,
 ) -> Result<Vec<Results<S::Reply>>, BoxError> {
-    let last = batch.last().expect("a batch is not empty");
-    let position = last.position;
-    let format = last.commands.format;
+    let format = batch.last().expect("a batch is not empty").commands.format;
     let BatchPlan { commands, requests, clients } = plan::<S>(sessions, batch, format)?;
-
-    let failed = |error: BoxError| {
-        let message = format!(
-            "`{}` cannot apply the log up to index {}: {error}",
-            type_name::<S>(),
-            position.index
-        );
-        with_source(message, error)
-    };
-    let count = commands.len();
-    let mut results = None;
-    let finish = |replies: Vec<S::Reply>| {
-        if replies.len() != count {
-            let why = format!("it has returned {} replies to {count} commands", replies.len());
-            return Err(why.into());
-        }
-        results = Some(assign_replies::<S>(sessions, batch, format, requests, replies));
+    let finish = |replies| {
+        let results = assign_replies::<S>(sessions, batch, format, requests, replies);
         if S::IS_IN_MEMORY {
-            return Ok(Commit::default());
+            return (results, Records::new());
         }
         // The replies are committed with the commands' effects. After a restart these commands are
         // skipped, so their replies cannot be computed again.
-        let replies = clients.into_iter().map(|client| (client, sessions.stored(client))).collect();
-        Ok(Commit { position, replies })
+        let replies =
+            clients.into_iter().map(|client| (Key::Reply(client), sessions.stored(client)));
+        (results, replies.chain([(Key::Position, Some(record.to_bytes()))]).collect())
     };
-    format.scope(|| machine.apply_transaction(position.index, commands, finish)).map_err(failed)?;
-    let unfinished = "`apply_transaction` has returned without a successful call of `finish`";
-    results.ok_or_else(|| failed(unfinished.into()).into())
+    format.scope(|| transact(machine, commands, finish)).map_err(|error| {
+        let index = record.position.index;
+        let what = format!("`{}` cannot apply the log up to index {index}", type_name::<S>());
+        Cause::new(what, error).into()
+    })
+}
+
+/// Runs one transaction. `finish` turns the replies into the result, and the records to store.
+pub(crate) fn transact<S: DiskStateMachine, R>(
+    machine: &mut S,
+    commands: Vec<S::Command>,
+    finish: impl FnOnce(Vec<S::Reply>) -> (R, Records),
+) -> Result<R, BoxError> {
+    let mut outcome = None;
+    machine.apply_transaction(Batch::new(commands, |replies| {
+        let (result, records) = finish(replies);
+        outcome = Some(result);
+        records
+    }))?;
+    Ok(outcome.ok_or("`apply_transaction` has returned without a successful `Batch::run`")?)
 }
 
 /// Decodes the commands to apply. Each new request is recorded in `sessions` at once, so that a
@@ -93,17 +97,18 @@ fn plan<S: DiskStateMachine>(
     for (proposal, committed) in batch.iter().enumerate() {
         for (number, (id, bytes)) in committed.commands.iter().enumerate() {
             if let Some(id) = id {
-                let request = match sessions.look_up(id) {
+                let checksum = format.checksum(bytes);
+                let request = match sessions.look_up(id, checksum) {
                     RequestStatus::New => Request::New(id),
                     RequestStatus::Applied(reply) => Request::Repeated(id, reply.to_vec()),
-                    RequestStatus::Superseded => Request::Superseded,
+                    RequestStatus::Failed(error) => Request::Failed(error),
                 };
                 let is_new = matches!(request, Request::New(_));
                 requests.push((CommandPlace { proposal, number }, request));
                 if !is_new {
                     continue;
                 }
-                let evicted = sessions.record(id);
+                let evicted = sessions.record(id, checksum);
                 clients.extend(evicted);
                 clients.insert(id.client);
             }
@@ -124,7 +129,7 @@ fn assign_replies<S: DiskStateMachine>(
 ) -> Vec<Results<S::Reply>> {
     let mut requests = requests.into_iter().peekable();
     let mut replies = replies.into_iter();
-    let mut next_reply = || replies.next().expect("they were counted");
+    let mut next_reply = || replies.next().expect("a batch gives one reply for each command");
     // The replies to this batch's new requests, for retries that are in the same batch.
     let mut fresh = BTreeMap::new();
     let mut all = Vec::with_capacity(batch.len());
@@ -145,9 +150,7 @@ fn assign_replies<S: DiskStateMachine>(
                 Some(Request::Repeated(id, stored)) => {
                     stored_reply(fresh.get(&(id.client, id.sequence)).unwrap_or(&stored))
                 }
-                Some(Request::Superseded) => {
-                    Err(Error::Refused("this client has sent a later request since".to_owned()))
-                }
+                Some(Request::Failed(error)) => Err(error),
             };
             results.push(Some(result));
         }
@@ -158,13 +161,15 @@ fn assign_replies<S: DiskStateMachine>(
 
 /// Decodes the reply that a session holds for a retry.
 fn stored_reply<R: serde::de::DeserializeOwned>(stored: &[u8]) -> Result<R, Error> {
-    match stored {
-        NO_REPLY => Err(Error::ReplyLost(format!(
-            "the `{}` could not be encoded, or `stored_reply` has not returned it",
+    let cause = match (stored, decode(stored)) {
+        (NO_REPLY, _) => Cause::text(format_args!(
+            "the `{}` could not be encoded, or `record` has not returned it",
             type_name::<R>()
-        ))),
-        _ => decode(stored).map_err(|error| Error::ReplyLost(error.to_string())),
-    }
+        )),
+        (_, Ok(reply)) => return Ok(reply),
+        (_, Err(error)) => Cause::text(error),
+    };
+    Err(Error::ReplyLost { cause })
 }
 
 /// The error for a committed command that this program cannot decode.

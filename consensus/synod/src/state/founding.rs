@@ -1,11 +1,11 @@
 //! How the log gets the [initial state](super::initial).
 //!
 //! A member publishes its attributes before it proposes a command. The first publication in the log
-//! *founds* the state: its body describes the publisher's value. The other members let the leader
-//! publish first, so only one value is sent. Without a leader, only learners wait.
+//! *founds* the state: its body describes the publisher's value. The other members let the creator of
+//! the cluster publish first, whoever leads, because only the creator may have data.
 //!
 //! A small value is in the body itself. A large value precedes the publication in *parts*, each in
-//! the body of an empty command, because one large command could cause an election. A leader
+//! the body of an empty command, because one large command could cause an election. A publisher
 //! may fail before its last part, so the log can have parts of several values.
 //!
 //! An old log may have a publication without a body, or with a checksum but no parts.
@@ -46,9 +46,25 @@ struct PartHeader {
 /// A publication has a body that a later release has written.
 pub(super) struct UnknownBody;
 
+/// Whose value becomes the initial state, as one member sees it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Creator {
+    /// This member has created the cluster.
+    Me,
+    /// Another member has.
+    Another,
+    /// The directory records no creator, so the first leader's value counts. Without a leader, each
+    /// voter may publish.
+    #[default]
+    Leader,
+}
+
 /// A member's knowledge while the log has yet to found the state.
 pub(crate) struct Founding {
     me: NodeId,
+    pub(crate) creator: Creator,
+    /// Whether this member has created the cluster with data, which no other value may replace.
+    pub(crate) has_import: bool,
     /// This process's value, with the checksum of its copy; `None` if its `snapshot` fails.
     own: Option<(OwnValue, Checksum)>,
     part_bytes: usize,
@@ -61,12 +77,19 @@ fn encode(value: &impl Serialize) -> Vec<u8> {
 }
 
 impl Founding {
-    pub(crate) fn new(me: NodeId, own: Option<OwnValue>) -> Founding {
+    pub(crate) fn new(me: NodeId, creator: Creator, own: Option<OwnValue>) -> Founding {
         let own = own.map(|own| {
             let copy = Checksum::of(&own.copy);
             (own, copy)
         });
-        Founding { me, own, part_bytes: PART_BYTES, parts: BTreeMap::new() }
+        Founding {
+            me,
+            creator,
+            has_import: false,
+            own,
+            part_bytes: PART_BYTES,
+            parts: BTreeMap::new(),
+        }
     }
 
     /// Lets the simulator divide a small value into so many parts. The checksum then matches no
@@ -80,6 +103,10 @@ impl Founding {
         self
     }
 
+    pub(super) fn me(&self) -> NodeId {
+        self.me
+    }
+
     /// Whether the state machine could take a snapshot at the start.
     pub(super) fn has_own_value(&self) -> bool {
         self.own.is_some()
@@ -91,8 +118,12 @@ impl Founding {
     }
 
     /// What this member must do before it may publish.
-    pub(super) fn step(&self, founder: Option<NodeId>) -> FoundingStep {
-        if founder != Some(self.me) {
+    pub(super) fn step(&self, leader: Option<NodeId>) -> FoundingStep {
+        let creator = self.creator;
+        mutant!(LeaderFounds => let creator = Creator::Leader);
+        let is_first =
+            creator == Creator::Me || (creator == Creator::Leader && leader == Some(self.me));
+        if !is_first {
             return FoundingStep::Wait;
         }
         let Some((own, copy)) = &self.own else { return FoundingStep::Publish };
@@ -173,7 +204,7 @@ mod tests {
 
     fn founder(copy: &'static [u8]) -> Founding {
         let own = OwnValue { copy: copy.into(), sorted: Checksum { bytes: 3, sum: 4 } };
-        Founding { part_bytes: 2, ..Founding::new(ME, Some(own)) }
+        Founding { part_bytes: 2, ..Founding::new(ME, Creator::Me, Some(own)) }
     }
 
     fn next_part(founding: &Founding) -> Bytes {
@@ -203,7 +234,9 @@ mod tests {
             }
         }
         assert_eq!(founding.step(Some(ME)), FoundingStep::Publish);
-        assert_eq!(founding.step(Some(NodeId(2))), FoundingStep::Wait);
+        assert_eq!(founding.step(Some(NodeId(2))), FoundingStep::Publish);
+        founding.creator = Creator::Another;
+        assert_eq!(founding.step(Some(ME)), FoundingStep::Wait);
         let read = founding.read_body(ME, &founding.body().into());
         assert!(matches!(read, Ok(Some(InitialState::Copy(parts))) if parts.concat() == b"abc"));
     }

@@ -1,8 +1,8 @@
 //! The *initial state* of a state machine in memory: the value on which the log's commands build.
 //!
-//! Each process is started with a value of its own, and these values may differ: among founders, at
-//! a new member, or after a restart with another version. So the log [fixes](super::founding) one
-//! of them, which replaces every other value.
+//! Each process is started with a value of its own. The founder that creates the cluster may have
+//! data, and a restart may have any value. So the log [fixes](super::founding) the creator's value,
+//! which replaces every other value.
 //!
 //! An equal value is never replaced, because `restore` resets the fields that a snapshot lacks.
 //!
@@ -16,8 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::install::install_checked;
 use super::views::without_panic;
 use crate::encoding::{Format, MAGIC};
-use crate::error::with_source;
-use crate::{BoxError, DiskStateMachine, Position};
+use crate::{BoxError, Cause, DiskStateMachine};
 
 /// The length and the CRC-32C of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -35,7 +34,7 @@ impl Checksum {
 /// The value that this process was started with.
 pub(crate) struct OwnValue {
     /// Its snapshot, in which hash tables are sorted so that equal values have equal bytes.
-    pub(super) copy: Bytes,
+    pub(crate) copy: Bytes,
     /// The checksum of its snapshot in the sorted format, for members and logs without parts.
     pub(super) sorted: Checksum,
 }
@@ -83,9 +82,9 @@ fn replace<S: DiskStateMachine>(machine: &mut S, copy: &[u8]) -> Result<(), BoxE
         machine = name,
         "replacing the value that this node was started with by the cluster's initial state"
     );
-    install_checked(machine, Position::default(), &mut &copy[..]).map_err(|error| {
-        let message = format!("`{name}` cannot restore the cluster's initial state: {error}");
-        with_source(message, error).into()
+    install_checked(machine, &[], &mut &copy[..]).map_err(|error| {
+        Cause::new(format_args!("`{name}` cannot restore the cluster's initial state"), error)
+            .into()
     })
 }
 

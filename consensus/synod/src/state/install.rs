@@ -3,13 +3,13 @@
 use std::io::Read;
 
 use crate::encoding::restored;
-use crate::{BoxError, DiskStateMachine, Position};
+use crate::{BoxError, DiskStateMachine};
 
 /// Installs a snapshot, and fails if a state in memory has dropped one of its fields. A state on
 /// disk is not checked, because its snapshot may not fit into memory.
 pub(super) fn install_checked<S: DiskStateMachine>(
     machine: &mut S,
-    position: Position,
+    position: &[u8],
     snapshot: &mut dyn Read,
 ) -> Result<(), BoxError> {
     if !S::IS_IN_MEMORY {

@@ -5,16 +5,17 @@
 //! of its own because the receivers of the replies are attached after the push.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use parking_lot::{Condvar, Mutex};
 
 use super::initial::InitialState;
 use super::origin::Origin;
 use super::payload::Commands;
+use super::position::Position;
 use super::replies::Replies;
 use super::snapshot::{AppliedPart, SnapshotReader};
-use crate::{Position, StateView};
+use crate::{Cause, StateView};
 
 /// Bytes of commands that wait for a library node's state machine; with more, it asks all nodes to
 /// hold proposals back.
@@ -41,8 +42,8 @@ pub(crate) struct Restore {
     pub(crate) applied: AppliedPart,
     /// The application's state, or `None` if that is only in the state machine's own files.
     pub(crate) state: Option<SnapshotReader>,
-    /// The origins that the members have published.
-    pub(crate) origins: Vec<Origin>,
+    /// The identity of the cluster's history, if it has one yet.
+    pub(crate) history: Option<u64>,
 }
 
 /// Why the state is captured.
@@ -71,8 +72,14 @@ pub(crate) enum Job {
     CheckOrigin(Origin),
     /// A state machine in memory must begin with this state.
     Initialize(InitialState),
+    /// The log has another member's initial state in place of this member's import.
+    RefuseImport,
+    /// The cluster's history has this identity. Files that name a history must name this one.
+    CheckHistory(u64),
+    /// The [guards](super::guards) begin.
+    EnableGuards,
     /// Captures the state, and passes it to the function on the applier's thread.
-    Capture(Purpose, Box<dyn FnOnce(Result<Capture, String>) + Send>),
+    Capture(Purpose, Box<dyn FnOnce(Result<Capture, Cause>) + Send>),
     /// The jobs so far have all commands that were committed before this node started.
     CaughtUp,
 }
@@ -111,6 +118,8 @@ pub(crate) struct Jobs {
     load: AtomicUsize,
     /// The bytes by which a simulated node's backlog counts as longer than it is.
     simulated_load: AtomicUsize,
+    /// The number of requests that the applier's sessions have recorded, for new request IDs.
+    pub(crate) recorded_requests: AtomicU64,
 }
 
 impl Jobs {

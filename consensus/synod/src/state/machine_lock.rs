@@ -4,6 +4,7 @@
 use std::cell::Cell;
 use std::iter::FusedIterator;
 use std::marker::PhantomData;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use parking_lot::{Mutex, RwLock};
 
@@ -11,6 +12,8 @@ pub(crate) struct MachineLock<S> {
     machine: RwLock<S>,
     /// Held by each reader of a machine that is not `Sync`.
     readers: Option<Mutex<()>>,
+    /// Whether a change is in progress, or has ended halfway. `machine`'s lock orders its accesses.
+    is_torn: AtomicBool,
 }
 
 // SAFETY: two threads have a reference to the machine at once only without `readers`, and then it
@@ -22,6 +25,7 @@ impl<S: 'static> MachineLock<S> {
         MachineLock {
             machine: RwLock::new(machine),
             readers: (!is_sync::<S>()).then(Mutex::default),
+            is_torn: AtomicBool::new(false),
         }
     }
 
@@ -30,13 +34,23 @@ impl<S: 'static> MachineLock<S> {
         query(&self.machine.read())
     }
 
+    /// Changes the state. After an error or a panic, no query sees it any more.
+    pub(crate) fn change<R, E>(&self, work: impl FnOnce(&mut S) -> Result<R, E>) -> Result<R, E> {
+        let mut machine = self.machine.write();
+        self.is_torn.store(true, Relaxed);
+        let result = work(&mut machine)?;
+        self.is_torn.store(false, Relaxed);
+        Ok(result)
+    }
+
+    /// Calls a method that needs exclusive access, but leaves the state as it is.
     pub(crate) fn write<R>(&self, change: impl FnOnce(&mut S) -> R) -> R {
         change(&mut self.machine.write())
     }
 
-    /// As [`MachineLock::read`], but returns `None` instead of blocking.
+    /// As [`MachineLock::read`], but returns `None` instead of blocking, and after a failed change.
     pub(crate) fn try_read<R>(&self, query: impl FnOnce(&S) -> R) -> Option<R> {
-        let machine = self.machine.try_read()?;
+        let machine = self.machine.try_read().filter(|_| !self.is_torn.load(Relaxed))?;
         let _turn = match &self.readers {
             Some(readers) => Some(readers.try_lock()?),
             None => None,

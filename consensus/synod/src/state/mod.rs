@@ -10,9 +10,10 @@
 //! So the protocol never waits for the application.
 
 pub(crate) mod applier;
-mod batch;
+pub(crate) mod batch;
 pub(crate) mod congestion;
 pub(crate) mod founding;
+pub(crate) mod guards;
 pub(crate) mod initial;
 mod install;
 pub(crate) mod jobs;
@@ -21,9 +22,12 @@ pub(crate) mod machine_lock;
 pub(crate) mod mutants;
 pub(crate) mod origin;
 pub(crate) mod payload;
+pub(crate) mod pending;
+pub(crate) mod position;
 pub(crate) mod replicated;
 pub(crate) mod replies;
 pub(crate) mod sessions;
+pub(crate) mod shared;
 pub(crate) mod snapshot;
 pub(crate) mod version;
 pub(crate) mod views;

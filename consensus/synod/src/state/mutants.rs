@@ -21,6 +21,8 @@ synod_core::mutants! {
     ReportsLogAsProgress,
     /// A state in memory keeps the value that its process was started with.
     KeepsOwnInitialState,
+    /// The first leader's value becomes the initial state, in place of the creator's.
+    LeaderFounds,
     /// A snapshot lacks the parts of a large initial state that the log had so far.
     SnapshotDropsParts,
 }

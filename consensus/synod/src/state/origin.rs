@@ -4,23 +4,16 @@
 //! members equal:
 //!
 //! - The files of an only founder are the cluster's initial state.
-//! - Several founders must have equal origins. Each member publishes its origin before it proposes
-//!   a command, and the first origin in the log counts.
+//! - Several founders must all have empty files. Each member publishes its origin before it
+//!   proposes a command, and the first origin in the log counts.
 //! - A member that is added later gets a copy of the state. It is refused if that copy would
 //!   replace data of its own.
 //!
 //! Files that hold the initial state get the position `Position::INITIAL`, and are not examined
 //! again.
 
-use std::io;
-
-use crc32c::Crc32cWriter;
 use serde::{Deserialize, Serialize};
 use synod_core::MemberAttributes;
-
-use super::views::{ViewWriter, without_panic};
-use crate::encoding::Format;
-use crate::{BoxError, DiskStateMachine};
 
 /// What files held before they belonged to a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,10 +22,10 @@ pub(crate) enum Origin {
     Empty,
     /// `has_data` has returned true.
     Data,
-    /// The state machine cannot tell. This is the length and the checksum of its view, and the
-    /// `Version::build` of the program that wrote the view.
+    /// The length and the checksum of a view, and the `Version::build` of the program that wrote it.
+    /// Only old directories and logs have this, from programs without `has_data`.
     View { bytes: u64, sum: u32, build: u64 },
-    /// The state machine cannot tell, and its view has failed.
+    /// The files were not examined.
     Unknown,
 }
 
@@ -48,47 +41,9 @@ pub(crate) enum StartKind {
 }
 
 impl Origin {
-    /// Examines files that belong to no cluster.
-    pub(super) fn of<S: DiskStateMachine>(machine: &mut S, build: u64) -> Result<Origin, BoxError> {
-        if let Some(has_data) = machine.has_data()? {
-            return Ok(if has_data { Origin::Data } else { Origin::Empty });
-        }
-        let measured = without_panic(|| {
-            let mut sum = Crc32cWriter::new(io::sink());
-            let mut out = ViewWriter::new(&mut sum);
-            Format::Sorted.scope(|| machine.state_view()?.write_comparable(&mut out))?;
-            let bytes = out.finish()?;
-            Ok(Origin::View { bytes, sum: sum.crc32c(), build })
-        });
-        Ok(measured.unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot check the state machine's files for existing data");
-            Origin::Unknown
-        }))
-    }
-
     /// Whether the two sets of files are known to differ.
     pub(super) fn differs_from(self, other: Origin) -> bool {
-        match (self, other) {
-            (Origin::Empty, Origin::Data) | (Origin::Data, Origin::Empty) => true,
-            (Origin::View { bytes, sum, .. }, Origin::View { bytes: length, sum: other, .. }) => {
-                (bytes, sum) != (length, other)
-            }
-            _ => false,
-        }
-    }
-
-    /// Whether these files hold data that a cluster whose members have these origins does not know.
-    pub(super) fn is_foreign_to(self, members: &[Origin]) -> bool {
-        let Origin::View { bytes: own_bytes, build: own_build, .. } = self else {
-            return self == Origin::Data;
-        };
-        // New files have the shortest view. Another version of the program may create other tables,
-        // so its views prove nothing.
-        let has_shorter_view = |member: &Origin| match *member {
-            Origin::View { bytes, build, .. } => build == own_build && bytes < own_bytes,
-            _ => false,
-        };
-        !members.contains(&self) && members.iter().any(has_shorter_view)
+        matches!((self, other), (Origin::Empty, Origin::Data) | (Origin::Data, Origin::Empty))
     }
 
     /// Appends an origin to the name that a member publishes. Other releases parse the word, so it
@@ -152,15 +107,5 @@ mod tests {
             };
             assert_eq!(Origin::published_by(&member), origin);
         }
-    }
-
-    #[test]
-    fn a_view_is_foreign_if_the_same_program_had_a_shorter_view() {
-        let view = |bytes, build| Origin::View { bytes, sum: 0, build };
-        let members = [view(900, 1), view(10, 1)];
-        assert!(view(50, 1).is_foreign_to(&members));
-        assert!(!view(50, 2).is_foreign_to(&members), "a later version has more tables");
-        assert!(!view(900, 1).is_foreign_to(&members), "it is a copy of the imported data");
-        assert!(!view(10, 1).is_foreign_to(&members[..1]), "it is the first new member");
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_core::MemberAttributes;
 
-use super::sessions::RequestId;
+use crate::RequestId;
 use crate::encoding::Format;
 
 /// The bytes of memory that a waiting command takes in addition to its encoding.
@@ -16,13 +16,16 @@ const COMMAND_OVERHEAD: usize = 64;
 /// The body of a [`Header::Compare`], by which peers know to use [`Format::Sorted`].
 pub(crate) const FULLY_SORTED: &[u8] = &[1];
 
+/// The part of a request ID that precedes its command.
+type ClientAndSequence = (u64, u64);
+
 /// The kind of a payload. Postcard stores a variant by its number, so new variants go at the end.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Header {
     /// One command in the postcard format follows. Only old logs have it.
     Apply,
     /// As `Apply`, for a command with a request ID.
-    ApplyOnce(RequestId),
+    ApplyOnce(ClientAndSequence),
     Noop,
     /// Sets the attributes of the member with this ID. An [initial state](super::initial) may
     /// follow.
@@ -32,13 +35,16 @@ pub(crate) enum Header {
     /// Adds a mark with this number to the cluster's [`Lineage`](synod_core::Lineage).
     Mark(u64),
     /// `count` commands in the named format follow, each after its optional request ID and its
-    /// length. They need the feature level `level`.
+    /// length. They need the feature level `level`. The `issued` number of each request ID comes
+    /// after the last command, where a member of 0.6 ignores it.
     Group {
         level: u64,
         count: u32,
     },
     /// Every node sends a digest of its state to the proposer, with this number.
     Compare(u64),
+    /// The [guards](super::guards) begin.
+    EnableGuards,
 }
 
 impl Header {
@@ -78,6 +84,8 @@ pub(crate) struct GroupBuilder {
     pub(crate) level: u64,
     pub(crate) count: u32,
     pub(crate) body: Vec<u8>,
+    /// What follows the last command.
+    pub(crate) trailer: Vec<u8>,
 }
 
 impl GroupBuilder {
@@ -93,16 +101,21 @@ impl GroupBuilder {
         match (id, command.len()) {
             // The common case, as postcard encodes it: a zero for `None`, and a one-byte length.
             (None, short @ ..0x80) => self.body.extend_from_slice(&[0, short as u8]),
-            head => self
-                .body
-                .extend_from_slice(postcard::to_slice(&head, &mut [0; 32]).expect("it fits")),
+            (id, length) => {
+                let head = (id.map(|id| (id.client, id.sequence)), length);
+                postcard::to_extend(&head, &mut self.body).expect("numbers can be encoded");
+                if let Some(id) = id {
+                    postcard::to_extend(&id.issued, &mut self.trailer).expect("it is a number");
+                }
+            }
         }
         self.body.extend_from_slice(command);
         self.count += 1;
     }
 
     pub(crate) fn payload(&self) -> Bytes {
-        Header::Group { level: self.level, count: self.count }.with(&self.body)
+        let header = Header::Group { level: self.level, count: self.count }.with(&[]);
+        [&header[..], &self.body, &self.trailer].concat().into()
     }
 }
 
@@ -123,7 +136,9 @@ impl Commands {
         let single = Commands { format: Format::Postcard, level: 0, count: 1, id: None, body };
         match *header {
             Header::Apply => Some(single),
-            Header::ApplyOnce(id) => Some(Commands { id: Some(id), ..single }),
+            Header::ApplyOnce((client, sequence)) => {
+                Some(Commands { id: Some(RequestId { client, sequence, issued: 0 }), ..single })
+            }
             Header::Group { level, count } => {
                 Some(Commands { format: Format::Named, level, count: count as usize, ..single })
             }
@@ -148,13 +163,61 @@ impl Commands {
     #[inline]
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Option<RequestId>, &[u8])> {
         let mut rest = &self.body[..];
-        (0..self.count).map(move |_| {
+        // Only a group with a request ID has a trailer to look for.
+        let mut trailer = None;
+        (0..self.count).rev().map(move |later_commands| {
             if self.format == Format::Postcard {
                 return (self.id, rest);
             }
-            let command;
-            (command, rest) = postcard::take_from_bytes(rest).unwrap_or_default();
-            command
+            let (id, command) = take_command(&mut rest);
+            let id = id.map(|(client, sequence)| {
+                let trailer = trailer.get_or_insert_with(|| skip_commands(rest, later_commands));
+                // A group that 0.6 has proposed has no trailer.
+                let issued;
+                (issued, *trailer) = postcard::take_from_bytes(trailer).unwrap_or_default();
+                RequestId { client, sequence, issued }
+            });
+            (id, command)
         })
+    }
+}
+
+#[inline]
+fn take_command<'a>(rest: &mut &'a [u8]) -> (Option<ClientAndSequence>, &'a [u8]) {
+    let command;
+    (command, *rest) = postcard::take_from_bytes(rest).unwrap_or_default();
+    command
+}
+
+fn skip_commands(mut rest: &[u8], count: usize) -> &[u8] {
+    for _ in 0..count {
+        take_command(&mut rest);
+    }
+    rest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Logs store these bytes, and a member of 0.6 reads all but the last two.
+    #[test]
+    fn the_encoding_of_a_group_never_changes() {
+        let id = |client, issued| Some(RequestId { client, sequence: 2, issued });
+        let commands = [(id(1, 30), &b"a"[..]), (None, b"b"), (id(3, 40), b"c")];
+        let mut group = GroupBuilder::default();
+        for (id, command) in commands {
+            group.push(id, command);
+        }
+        let payload = group.payload();
+        assert_eq!(
+            payload[..],
+            *b"\x06\x00\x03\x01\x01\x02\x01a\x00\x01b\x01\x03\x02\x01c\x1e\x28"
+        );
+        assert!(Commands::of(&payload).unwrap().iter().eq(commands));
+
+        let old = Commands::of(&payload.slice(..payload.len() - 2)).unwrap();
+        assert!(old.iter().map(|(id, _)| id).eq([id(1, 0), None, id(3, 0)]));
+        assert_eq!(Header::EnableGuards.with(&[])[..], [8]);
     }
 }

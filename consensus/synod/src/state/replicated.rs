@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed, Ordering::SeqCst};
+use std::sync::atomic::{Ordering::Relaxed, Ordering::SeqCst};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
 
@@ -12,23 +12,26 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use synod_core::repair::LogNeed;
 use synod_core::{
-    Audience, Command, Frozen, Index, Level, Lineage, Machine, Managed, MemberAttributes,
-    NodeCommand, NodeId, ReadJob, SnapshotRef, Time, Tuning, Wire, mutant,
+    Audience, Command, Index, Level, Lineage, Machine, Managed, MemberAttributes, NodeCommand,
+    NodeId, ReadJob, SnapshotRef, Time, Tuning, Wire, mutant,
 };
 use synod_node::{Application, FoundingStep, MachineBacklog, MachineProgress};
 
 use super::founding::{Founding, UnknownBody};
 use super::initial::InitialState;
-use super::jobs::{Capture, CommittedProposal, Job, Jobs, Purpose, Restore};
+use super::jobs::{Capture, CommittedProposal, Job, Purpose, Restore};
 use super::mutants::Mutant;
 use super::origin::{Origin, StartKind};
 use super::payload::{Commands, Header};
+use super::pending::{PendingSnapshot, wait_for};
+use super::position::Position;
+use super::shared::SharedState;
 use super::snapshot::{ClusterPart, SnapshotHead};
 use super::version::Version;
 use super::views::{StateCopy, without_panic};
 use crate::disk_machine::Storage;
 use crate::encoding::Format;
-use crate::{BoxError, Error, Position};
+use crate::{BoxError, Cause, Error, Refusal};
 
 /// The pause after a snapshot that the application could not take.
 const SNAPSHOT_PAUSE: Duration = Duration::from_secs(60);
@@ -48,42 +51,6 @@ pub(crate) trait StateHost: Send + Sync {
     /// Sends the node `_asker` a digest of the state after the jobs so far, for its comparison
     /// `_number`. A simulated node does not answer.
     fn compare(&self, _asker: NodeId, _number: u64) {}
-}
-
-/// What the state shares with the rest of the node.
-#[derive(Default)]
-pub(crate) struct SharedState {
-    pub(crate) jobs: Jobs,
-    pub(crate) members: Mutex<BTreeMap<u64, MemberAttributes>>,
-    pub(crate) snapshots: Mutex<SnapshotAttempts>,
-    /// The failures to send a snapshot, by the ID of the peer.
-    pub(crate) send_failures: Mutex<BTreeMap<u64, SendFailures>>,
-    /// Whether the cluster has switched from postcard to the *named* format, which stores the names
-    /// of fields.
-    pub(crate) is_named: AtomicBool,
-    /// Whether the state is in memory, and the log has yet to [found](super::founding) it.
-    pub(crate) awaits_founding: AtomicBool,
-    /// Whether this run has written a snapshot.
-    has_written_snapshot: AtomicBool,
-}
-
-/// What is known about failed attempts to take a snapshot.
-#[derive(Default)]
-pub(crate) struct SnapshotAttempts {
-    /// Why the content of a snapshot could not be written. A failure to create or sync the file is
-    /// not recorded here.
-    pub(crate) last_error: Option<String>,
-    /// Whether snapshots are paused, because the application has failed to take one.
-    /// `SNAPSHOT_PAUSE` or a call of `Node::snapshot` ends the pause.
-    pub(crate) is_paused: bool,
-}
-
-/// The failed attempts to send a snapshot to one peer.
-#[derive(Default)]
-pub(crate) struct SendFailures {
-    pub(crate) count: u64,
-    /// Why the last attempt has failed; `None` if it has succeeded.
-    pub(crate) last_error: Option<String>,
 }
 
 /// What the protocol's thread has done with a proposal.
@@ -172,6 +139,14 @@ impl Replicated {
         self.last
     }
 
+    /// Stands for an operator who gives up on a creator that the simulator has taken away.
+    #[cfg(feature = "sim")]
+    pub(crate) fn forget_creator(&mut self) {
+        if let Some(founding) = &mut self.founding {
+            founding.creator = super::founding::Creator::Leader;
+        }
+    }
+
     /// Examines the state machine's files before the node opens, and returns the origin to publish.
     pub(crate) fn examine_files(&self, start: StartKind) -> Result<Option<Origin>, BoxError> {
         self.host.examine_files(start)
@@ -193,6 +168,7 @@ impl Replicated {
             }
         } else if let Some(founding) = &self.founding {
             let initial = founding.read_body(NodeId(id), body)?;
+            self.settle_import(|me| me.0 == id);
             self.found(initial);
         }
         if let Some(origin) = Origin::published_by(&member) {
@@ -213,6 +189,27 @@ impl Replicated {
     fn want_first_snapshot(&mut self) {
         self.wants_snapshot |= !self.has_first_snapshot;
         self.has_first_snapshot = true;
+    }
+
+    /// Stops a member whose import has not become the initial state. `has_founded` says whether the
+    /// member with this ID has founded the state.
+    fn settle_import(&self, has_founded: impl FnOnce(NodeId) -> bool) {
+        match self.founding.as_ref().filter(|founding| founding.has_import) {
+            Some(founding) if has_founded(founding.me()) => {
+                self.shared.is_import_stored.store(true, Relaxed);
+            }
+            Some(_) => self.shared.jobs.push(Job::RefuseImport),
+            None => {}
+        }
+    }
+
+    /// The first mark is the identity of the cluster's history.
+    fn add_mark(&mut self, at: Index, number: u64) {
+        if self.storage == Storage::Files && self.lineage.saved().is_none() {
+            self.shared.jobs.push(Job::CheckHistory(number));
+        }
+        // The 0 means that the mark has no digest of the state.
+        self.lineage.add_mark(at, number, 0);
     }
 
     /// Founds a state in memory with the body of the first publication.
@@ -279,9 +276,8 @@ impl Replicated {
         self.use_format(commands.format);
         let needed = commands.level;
         if let Some(id) = self.member_below_level(needed) {
-            return Receipt::Refused(Error::Refused(format!(
-                "the command needs feature level {needed}, which node {id} does not know; upgrade that node to a program whose `FEATURE_LEVEL` is at least {needed}, or remove the node. If it runs your newest program, raise `FEATURE_LEVEL`"
-            )));
+            let refusal = Refusal::FeatureLevel { level: needed, member: id };
+            return Receipt::Refused(Error::Refused(refusal));
         }
         // An empty group only switches the cluster to the named format.
         if commands.count == 0 {
@@ -303,18 +299,13 @@ impl Replicated {
     }
 
     /// Asks the applier for its state after all jobs so far.
-    fn capture(&self, purpose: Purpose) -> Receiver<Result<Capture, String>> {
+    fn capture(&self, purpose: Purpose) -> Receiver<Result<Capture, Cause>> {
         let (sender, captured) = sync_channel(1);
         self.shared
             .jobs
             .push(Job::Capture(purpose, Box::new(move |capture| drop(sender.send(capture)))));
         captured
     }
-}
-
-/// Blocks until the applier has captured its state, or has stopped.
-fn wait_for(captured: &Receiver<Result<Capture, String>>) -> io::Result<Capture> {
-    captured.recv().map_err(|_| io::Error::other("the node stops"))?.map_err(io::Error::other)
 }
 
 impl Machine for Replicated {
@@ -333,8 +324,7 @@ impl Machine for Replicated {
         let digest = logged.id.number ^ logged.id.origin.0.reverse_bits();
         self.last = Position { index: at.0, part, digest };
         match header {
-            // The 0 means that the mark has no digest of the state.
-            Header::Mark(number) => self.lineage.add_mark(at, number, 0),
+            Header::Mark(number) => self.add_mark(at, number),
             _ => self.lineage.add_command(at, logged),
         }
         match header {
@@ -349,6 +339,11 @@ impl Machine for Replicated {
                 }
             }
             Header::Forget(id) => self.change_members(|all| _ = all.remove(&id)),
+            Header::EnableGuards => {
+                self.use_format(Format::Named);
+                self.shared.has_guards.store(true, Relaxed);
+                self.shared.jobs.push(Job::EnableGuards);
+            }
             Header::Compare(number) => {
                 self.use_format(Format::Named);
                 self.host.compare(logged.id.origin, number);
@@ -388,7 +383,9 @@ impl Machine for Replicated {
         let (SnapshotHead { cluster, applied, has_state }, state) = SnapshotHead::read(source)?;
         let lineage = cluster.lineage.map(|bytes| Wire::decode_all(bytes.into())).transpose();
         let lineage = lineage.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        let lineage = Lineage::from(lineage);
         let level = applied.level;
+        let has_guards = applied.sessions.has_guards;
         let members: BTreeMap<u64, MemberAttributes> =
             cluster.members.into_iter().map(|(id, member)| (id, member.into())).collect();
         self.has_first_snapshot = applied.position != Position::default();
@@ -397,9 +394,10 @@ impl Machine for Replicated {
             index: source.at.0,
             applied,
             state: has_state.then_some(state),
-            origins: members.values().filter_map(Origin::published_by).collect(),
+            history: lineage.head().map(|head| head.identity),
         })?;
         if is_founded {
+            self.settle_import(|me| members.get(&me.0).is_some_and(MemberAttributes::has_started));
             self.end_founding();
         }
         if let Some(founding) = &mut self.founding {
@@ -407,7 +405,8 @@ impl Machine for Replicated {
                 founding.add_part(&part.into());
             }
         }
-        self.lineage = lineage.into();
+        self.lineage = lineage;
+        self.shared.has_guards.store(has_guards, Relaxed);
         self.level = level;
         self.shared.is_named.store(cluster.is_named, Relaxed);
         self.has_postcard = !cluster.is_named;
@@ -541,7 +540,7 @@ impl Managed for Replicated {
 
     fn level_needed(payload: &[u8]) -> Level {
         match postcard::from_bytes(payload) {
-            Ok(Header::Group { .. } | Header::Compare(_)) => Level::NAMED,
+            Ok(Header::Group { .. } | Header::Compare(_) | Header::EnableGuards) => Level::NAMED,
             _ => Level::UNANNOUNCED,
         }
     }
@@ -572,31 +571,5 @@ impl Managed for Replicated {
 impl Drop for Replicated {
     fn drop(&mut self) {
         self.shared.jobs.close();
-    }
-}
-
-/// A snapshot whose application part is still to come. Writing it blocks until the applier has
-/// reached the job that captures that part.
-#[derive(Clone)]
-pub(crate) struct PendingSnapshot {
-    cluster: ClusterPart,
-    captured: Arc<Mutex<Receiver<Result<Capture, String>>>>,
-    shared: Arc<SharedState>,
-}
-
-impl Frozen for PendingSnapshot {
-    fn write_to(self, out: &mut dyn io::Write) -> io::Result<()> {
-        let capture = wait_for(&self.captured.lock());
-        let is_paused = capture.is_err();
-        let written = capture.and_then(|Capture { applied, view }| {
-            let head = SnapshotHead { cluster: self.cluster, applied, has_state: view.is_some() };
-            out.write_all(&head.to_bytes())?;
-            view.map_or(Ok(()), |mut view| view.write_to(out).map_err(io::Error::other))
-        });
-        self.shared.has_written_snapshot.fetch_or(written.is_ok(), Relaxed);
-        written.inspect_err(|error| {
-            *self.shared.snapshots.lock() =
-                SnapshotAttempts { last_error: Some(error.to_string()), is_paused };
-        })
     }
 }

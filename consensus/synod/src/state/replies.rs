@@ -92,7 +92,7 @@ impl ReplyDeadlines {
         while let Some((deadline, outcome)) = self.0.front() {
             if let Some(outcome) = outcome.upgrade() {
                 if *deadline <= now {
-                    Replies(outcome).fail(Error::Timeout);
+                    Replies(outcome).fail(Error::TIMED_OUT);
                 } else if matches!(*outcome.lock(), Outcome::Waiting(_)) {
                     return Some(*deadline);
                 }

@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::{Error, RequestId};
+
 /// Clients whose last request a library node remembers; the one that has been idle longest is
 /// forgotten first.
 const SESSIONS_MAX: usize = 100_000;
@@ -13,22 +15,13 @@ const SESSIONS_MAX: usize = 100_000;
 /// Stands for a reply that is not known; no value has this encoding.
 pub(crate) const NO_REPLY: &[u8] = crate::encoding::MAGIC;
 
-/// Identifies a request across retries, nodes and restarts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct RequestId {
-    /// The client; a random number will do.
-    pub client: u64,
-    /// Grows with each new request of this client, which has one request in flight at a time.
-    pub sequence: u64,
-}
-
 /// What is known of a request.
 pub(crate) enum RequestStatus<'a> {
     New,
     /// It was applied, with this encoded reply.
     Applied(&'a [u8]),
-    /// The client has sent a later request since.
-    Superseded,
+    /// It must not be applied, and has no reply.
+    Failed(Error),
 }
 
 /// All sessions; part of the replicated state.
@@ -41,6 +34,9 @@ pub(crate) struct Sessions {
     /// The client for each `Session::age`, so the first entry is the client that has been idle
     /// longest.
     by_age: BTreeMap<u64, u64>,
+    /// Whether the cluster uses the [guards](super::guards).
+    #[serde(skip)]
+    pub(crate) has_guards: bool,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -51,24 +47,66 @@ struct Session {
     age: u64,
     /// The encoded reply to the last request, or [`NO_REPLY`].
     reply: Vec<u8>,
+    /// The checksum of the last request's command. Only a snapshot with the guards keeps it.
+    #[serde(skip)]
+    checksum: Option<u64>,
 }
 
 impl Sessions {
-    pub(crate) fn look_up(&self, id: RequestId) -> RequestStatus<'_> {
-        let Some(session) = self.by_client.get(&id.client) else { return RequestStatus::New };
+    /// Looks up a request, whose command has this checksum.
+    pub(crate) fn look_up(&self, id: RequestId, checksum: u64) -> RequestStatus<'_> {
+        let Some(session) = self.by_client.get(&id.client) else {
+            let is_expired = self.has_guards && self.may_have_forgotten(id);
+            return if is_expired {
+                RequestStatus::Failed(Error::Expired)
+            } else {
+                RequestStatus::New
+            };
+        };
         match id.sequence.cmp(&session.sequence) {
             Ordering::Greater => RequestStatus::New,
+            Ordering::Equal if session.checksum.is_some_and(|first| first != checksum) => {
+                RequestStatus::Failed(Error::IdReused)
+            }
             Ordering::Equal => RequestStatus::Applied(&session.reply),
-            Ordering::Less => RequestStatus::Superseded,
+            Ordering::Less => RequestStatus::Failed(Error::Expired),
+        }
+    }
+
+    /// Whether a client without a session may have had one.
+    ///
+    /// Any session of this client had an age of at least `id.issued`, and every evicted session was
+    /// older than all that remain. An ID from the future is from a history that a restore has ended.
+    fn may_have_forgotten(&self, id: RequestId) -> bool {
+        let is_full = self.by_client.len() >= SESSIONS_MAX;
+        let oldest = self.by_age.first_key_value().map_or(0, |(age, _)| *age);
+        (is_full && id.issued < oldest) || id.issued > self.recorded()
+    }
+
+    /// The number of requests that were ever recorded, which is the age of the next one.
+    pub(crate) fn recorded(&self) -> u64 {
+        self.by_age.last_key_value().map_or(0, |(age, _)| age + 1)
+    }
+
+    /// The checksum of each session, for a snapshot.
+    pub(crate) fn checksums(&self) -> Vec<Option<u64>> {
+        self.by_client.values().map(|session| session.checksum).collect()
+    }
+
+    /// Restores the result of [`Sessions::checksums`].
+    pub(crate) fn set_checksums(&mut self, checksums: Vec<Option<u64>>) {
+        for (session, checksum) in self.by_client.values_mut().zip(checksums) {
+            session.checksum = checksum;
         }
     }
 
     /// Records a new request; [`Sessions::set_reply`] adds its reply later. Returns the client
     /// whose session was evicted to make room, if any.
-    pub(crate) fn record(&mut self, id: RequestId) -> Option<u64> {
-        let age = self.by_age.last_key_value().map_or(0, |(age, _)| age + 1);
+    pub(crate) fn record(&mut self, id: RequestId, checksum: u64) -> Option<u64> {
+        let age = self.recorded();
         self.by_age.insert(age, id.client);
-        let session = Session { sequence: id.sequence, age, reply: NO_REPLY.to_vec() };
+        let reply = NO_REPLY.to_vec();
+        let session = Session { sequence: id.sequence, age, reply, checksum: Some(checksum) };
         if let Some(before) = self.by_client.insert(id.client, session) {
             self.by_age.remove(&before.age);
         }
@@ -100,7 +138,8 @@ impl Sessions {
     /// session's last one is ignored.
     pub(crate) fn recover(&mut self, client: u64, stored: &[u8]) {
         if let Some((sequence, reply)) = stored.split_first_chunk() {
-            self.set_reply(RequestId { client, sequence: u64::from_le_bytes(*sequence) }, reply);
+            let sequence = u64::from_le_bytes(*sequence);
+            self.set_reply(RequestId { client, sequence, issued: 0 }, reply);
         }
     }
 }
@@ -109,17 +148,38 @@ impl Sessions {
 mod tests {
     use super::*;
 
+    fn id(client: u64, sequence: u64, issued: u64) -> RequestId {
+        RequestId { client, sequence, issued }
+    }
+
+    fn status(sessions: &Sessions, id: RequestId, checksum: u64) -> Result<Option<&[u8]>, Error> {
+        match sessions.look_up(id, checksum) {
+            RequestStatus::New => Ok(None),
+            RequestStatus::Applied(reply) => Ok(Some(reply)),
+            RequestStatus::Failed(error) => Err(error),
+        }
+    }
+
     #[test]
-    fn the_longest_idle_client_is_forgotten() {
-        let (mut sessions, id) =
-            (Sessions::default(), |client, sequence| RequestId { client, sequence });
-        assert!((0..SESSIONS_MAX as u64).all(|client| sessions.record(id(client, 1)).is_none()));
-        sessions.record(id(0, 2));
-        sessions.set_reply(id(0, 2), &[7]);
-        assert_eq!(sessions.record(id(u64::MAX, 1)), Some(1));
-        assert!(matches!(sessions.look_up(id(0, 2)), RequestStatus::Applied([7])));
-        assert!(matches!(sessions.look_up(id(0, 1)), RequestStatus::Superseded));
-        assert!(matches!(sessions.look_up(id(1, 1)), RequestStatus::New));
-        assert!(matches!(sessions.look_up(id(2, 1)), RequestStatus::Applied(_)));
+    fn the_longest_idle_client_is_forgotten_and_expires() {
+        let mut sessions = Sessions { has_guards: true, ..Sessions::default() };
+        let clients = SESSIONS_MAX as u64;
+        assert!((0..clients).all(|client| sessions.record(id(client, 1, client), 0).is_none()));
+        sessions.record(id(0, 2, 0), 5);
+        sessions.set_reply(id(0, 2, 0), &[7]);
+        assert_eq!(sessions.record(id(u64::MAX, 1, clients), 0), Some(1));
+
+        assert_eq!(status(&sessions, id(0, 2, 0), 5), Ok(Some(&[7][..])));
+        assert_eq!(status(&sessions, id(0, 2, 0), 6), Err(Error::IdReused));
+        assert_eq!(status(&sessions, id(0, 1, 0), 0), Err(Error::Expired));
+        assert_eq!(status(&sessions, id(1, 1, 1), 0), Err(Error::Expired));
+        assert_eq!(status(&sessions, id(2, 1, 2), 0), Ok(Some(NO_REPLY)));
+        let new_client = |issued| status(&sessions, id(clients, 1, issued), 0);
+        assert_eq!((new_client(2), new_client(sessions.recorded())), (Ok(None), Ok(None)));
+        assert_eq!(new_client(sessions.recorded() + 1), Err(Error::Expired));
+
+        // A member of 0.6 applies the request, so every member must.
+        sessions.has_guards = false;
+        assert_eq!(status(&sessions, id(1, 1, 1), 0), Ok(None));
     }
 }

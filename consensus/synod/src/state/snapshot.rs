@@ -4,7 +4,8 @@
 //! The first line names the version. Versions 1 and 2 are only read: their head has the members and
 //! the sessions, and in version 2 the lineage before them. Version 3 has the length of its head
 //! after the first line. Version 4 is written only while a large initial state is
-//! [being sent](super::founding): its head begins with the parts so far.
+//! [being sent](super::founding): its head begins with the parts so far. Version 5 is written
+//! once the cluster uses the [guards](super::guards): the sessions' checksums precede the parts.
 
 use std::io::{self, Read};
 
@@ -12,14 +13,15 @@ use serde::{Deserialize, Serialize};
 use synod_core::SnapshotRef;
 
 use super::payload::Attributes;
+use super::position::Position;
 use super::sessions::Sessions;
-use crate::Position;
 use crate::encoding::{PostcardError, postcard_failure};
 
 const MAGIC_1: &[u8] = b"synod-state 1\n";
 const MAGIC_2: &[u8] = b"synod-state 2\n";
 const MAGIC_3: &[u8] = b"synod-state 3\n";
 const MAGIC_4: &[u8] = b"synod-state 4\n";
+const MAGIC_5: &[u8] = b"synod-state 5\n";
 
 /// The part of the state that the protocol's thread keeps.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -29,7 +31,7 @@ pub(crate) struct ClusterPart {
     pub(crate) members: Vec<(u64, Attributes)>,
     /// Whether the named format is in use.
     pub(crate) is_named: bool,
-    /// The parts of initial states, which only version 4 stores.
+    /// The parts of initial states, which versions 4 and 5 store.
     #[serde(skip)]
     pub(crate) parts: Vec<Vec<u8>>,
 }
@@ -58,9 +60,13 @@ fn postcard(value: &impl Serialize) -> Vec<u8> {
 }
 
 impl SnapshotHead {
-    /// Encodes version 3, or version 4 if that is needed.
+    /// Encodes the lowest version from 3 on that holds the head.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
+        let sessions = &self.applied.sessions;
         let (magic, head) = match &self.cluster.parts[..] {
+            parts if sessions.has_guards => {
+                (MAGIC_5, postcard(&(sessions.checksums(), parts, self)))
+            }
             [] => (MAGIC_3, postcard(self)),
             parts => (MAGIC_4, postcard(&(parts, self))),
         };
@@ -75,7 +81,7 @@ impl SnapshotHead {
         // Versions 1 and 2 store no length, so the whole snapshot is read to parse their head.
         let mut length = [0xff; 8];
         match &magic[..] {
-            MAGIC_3 | MAGIC_4 => reader.read_exact(&mut length)?,
+            MAGIC_3 | MAGIC_4 | MAGIC_5 => reader.read_exact(&mut length)?,
             MAGIC_1 | MAGIC_2 => {}
             _ => {
                 let why = "it was written by another program, or by a later release of Synod";
@@ -98,6 +104,14 @@ impl SnapshotHead {
         index: u64,
     ) -> Result<(SnapshotHead, &'a [u8]), PostcardError> {
         let (lineage, rest) = match magic {
+            MAGIC_5 => {
+                let ((checksums, parts, mut head), rest) =
+                    postcard::take_from_bytes::<(_, _, SnapshotHead)>(bytes)?;
+                head.cluster.parts = parts;
+                head.applied.sessions.has_guards = true;
+                head.applied.sessions.set_checksums(checksums);
+                return Ok((head, rest));
+            }
             MAGIC_4 => {
                 let ((parts, mut head), rest) =
                     postcard::take_from_bytes::<(_, SnapshotHead)>(bytes)?;
@@ -159,6 +173,22 @@ mod tests {
             assert_eq!((head.applied.position.index, head.cluster.is_named), (5, false));
             assert_eq!(io::read_to_string(rest).unwrap(), "state");
         }
+    }
+
+    /// The bytes of version 5 stay readable, and give the sessions their guards back.
+    #[test]
+    fn version_5_has_the_checksums_before_the_head_of_version_4() {
+        let mut applied = AppliedPart::default();
+        applied.sessions.record("1-2".parse().unwrap(), 9);
+        applied.sessions.has_guards = true;
+        let head = SnapshotHead { cluster: ClusterPart::default(), applied, has_state: true };
+        let rest = postcard(&head);
+        let length = (rest.len() as u64 + 4).to_le_bytes();
+        let bytes = [&b"synod-state 5\n"[..], &length, &[1, 1, 9, 0], &rest].concat();
+        assert_eq!(head.to_bytes(), bytes);
+        let read = SnapshotHead::read(&SnapshotRef::in_memory(Index(1), bytes.into())).unwrap().0;
+        let sessions = read.applied.sessions;
+        assert!(sessions.has_guards && sessions.checksums() == [Some(9)]);
     }
 
     /// Only a head with parts has version 4, whose bytes stay readable.

@@ -17,7 +17,8 @@ impl Version {
     /// The name that this member publishes. Nodes of other releases parse it, so its words must
     /// never change.
     pub(crate) fn name(self) -> String {
-        format!("level={} build={} {}", self.level, self.build, MachineProgress::ANNOUNCEMENT)
+        let words = [MachineProgress::ANNOUNCEMENT, super::guards::ANNOUNCEMENT].join(" ");
+        format!("level={} build={} {words}", self.level, self.build)
     }
 
     /// Parses a member's name. Returns `None` for a member that has not started, or was removed.
@@ -42,7 +43,7 @@ mod tests {
     fn the_published_name_never_changes() {
         let version = Version { level: 12, build: 34 };
         let name = "level=12 build=34";
-        assert_eq!(version.name(), format!("{name} reports=progress"));
+        assert_eq!(version.name(), format!("{name} reports=progress knows=guards"));
 
         let urls = vec!["http://a:7001".to_owned()];
         let member =

@@ -61,7 +61,7 @@ async fn survives(fault: Fault, reason: &str) {
     let first = Node::start(site.config(1), table).await.unwrap();
     first.propose(1).await.unwrap();
     first.add_learner(2, &site.0[1]).await.unwrap();
-    let second = Node::start(site.second(), Table::open(&site.files(2)).unwrap()).await.unwrap();
+    let second = Node::start(site.joiner(2), Table::open(&site.files(2)).unwrap()).await.unwrap();
 
     let error = async || first.followers().await.remove(0).snapshot_error;
     until(async || error().await.is_some_and(|error| error.contains(reason))).await;

@@ -1,14 +1,12 @@
-//! The kinds and sources of errors, and what a shutdown, a dropped future or an extreme setting
+//! The variants and sources of errors, and what a shutdown, a dropped future or an extreme setting
 //! does.
 
-use std::error::Error as _;
+use std::assert_matches;
 use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod::{
-    BoxError, Commit, DiskStateMachine, Error, ErrorKind, Node, Position, RequestId, StateView,
-};
+use synod::{Batch, BoxError, DiskStateMachine, Error, Key, Node, StartError, StateView, Stop};
 
 use crate::joining::ledger;
 use crate::site::Site;
@@ -20,7 +18,7 @@ struct DatabaseError(&'static str);
 /// A database whose views and commands fail.
 #[derive(Default)]
 struct Broken {
-    position: Position,
+    position: Option<Vec<u8>>,
     is_unreadable: bool,
     /// Stands for the lock on its files.
     _lock: Arc<()>,
@@ -30,21 +28,21 @@ impl DiskStateMachine for Broken {
     type Command = ();
     type Reply = ();
 
-    fn applied_position(&self) -> Result<Position, BoxError> {
-        if self.is_unreadable { Err(DatabaseError("position").into()) } else { Ok(self.position) }
+    fn has_data(&self) -> Result<bool, BoxError> {
+        Ok(false)
     }
 
-    fn apply_batch(&mut self, _: u64, commands: Vec<()>) -> Result<Vec<()>, BoxError> {
-        if commands.is_empty() { Ok(commands) } else { Err(DatabaseError("apply").into()) }
+    fn record(&self, _: Key) -> Result<Option<Vec<u8>>, BoxError> {
+        if self.is_unreadable {
+            Err(DatabaseError("position").into())
+        } else {
+            Ok(self.position.clone())
+        }
     }
 
-    fn commit_batch(&mut self, commit: &Commit) -> Result<(), BoxError> {
-        self.position = commit.position;
+    fn apply_transaction(&mut self, batch: Batch<Self>) -> Result<(), BoxError> {
+        (_, self.position) = batch.run(|()| Err(DatabaseError("apply").into()))?.remove(0);
         Ok(())
-    }
-
-    fn stored_reply(&self, _: u64) -> Result<Option<Vec<u8>>, BoxError> {
-        Ok(None)
     }
 
     fn sync_commits(&mut self) -> Result<(), BoxError> {
@@ -55,34 +53,37 @@ impl DiskStateMachine for Broken {
         Err(DatabaseError("view").into())
     }
 
-    fn install_snapshot(&mut self, _: Position, _: &mut dyn Read) -> Result<(), BoxError> {
+    fn install_snapshot(&mut self, _: &[u8], _: &mut dyn Read) -> Result<(), BoxError> {
         Err(DatabaseError("install").into())
     }
 }
 
 #[track_caller]
-fn assert_from_database(error: &Error, method: &'static str) {
-    assert_eq!(error.kind(), ErrorKind::Application, "{error}");
+fn assert_from_database(error: &dyn std::error::Error, method: &'static str) {
     let source = error.source().and_then(|source| source.downcast_ref());
     assert_eq!(source, Some(&DatabaseError(method)), "{error}");
 }
 
 #[track_caller]
-fn assert_from_system(error: &Error, kind: ErrorKind, cause: io::ErrorKind) {
+fn assert_from_system(error: &dyn std::error::Error, cause: io::ErrorKind) {
     let source = error.source().and_then(|source| source.downcast_ref());
-    assert_eq!((error.kind(), source.map(io::Error::kind)), (kind, Some(cause)), "{error}");
+    assert_eq!(source.map(io::Error::kind), Some(cause), "{error}");
 }
 
 #[tokio::test]
 async fn the_error_of_a_state_machine_can_be_downcast() {
     let site = Site::with_founders(1);
     let unreadable = Broken { is_unreadable: true, ..Broken::default() };
-    assert_from_database(&Node::start(site.config(1), unreadable).await.unwrap_err(), "position");
+    let error = Node::start(site.config(1), unreadable).await.unwrap_err();
+    assert_matches!(error, StartError::Stopped(Stop::Machine { .. }));
+    assert_from_database(&error, "position");
 
     let node = Node::start(site.config(1), Broken::default()).await.unwrap();
-    assert_from_database(&node.backup(site.1.path().join("backup")).await.unwrap_err(), "view");
+    let error = node.backup(site.1.path().join("backup")).await.unwrap_err();
+    assert_matches!(error, Error::Machine { .. });
+    assert_from_database(&error, "view");
     let error = node.propose(()).await.unwrap_err();
-    assert!(matches!(error, Error::Stopped(_)) && error.may_have_applied());
+    assert_matches!(error, Error::InDoubt { stop: Some(Stop::Machine { .. }) });
     assert_from_database(&error, "apply");
     assert_from_database(&node.stopped().await.unwrap_err(), "apply");
 }
@@ -91,20 +92,22 @@ async fn the_error_of_a_state_machine_can_be_downcast() {
 async fn the_error_of_the_system_can_be_downcast() {
     let site = Site::with_founders(1);
     let node = Node::start(site.config(1), ledger(&site, 1)).await.unwrap();
-    let error = node.backup(site.1.path().join("missing/backup")).await.unwrap_err();
-    assert_from_system(&error, ErrorKind::Disk, io::ErrorKind::NotFound);
+    let backup = site.1.path().join("missing/backup");
+    let error = node.backup(&backup).await.unwrap_err();
+    assert_matches!(&error, Error::Io { path, .. } if *path == backup);
+    assert_from_system(&error, io::ErrorKind::NotFound);
 
     let start_in = async |name| {
         let config = site.config_in(1, &site.1.path().join(name));
         Node::start(config, ledger(&site, 2)).await.unwrap_err()
     };
-    assert_from_system(&start_in("other").await, ErrorKind::Retry, io::ErrorKind::AddrInUse);
-    assert_from_system(
-        &start_in("1/node.json/below").await,
-        ErrorKind::Disk,
-        io::ErrorKind::NotADirectory,
-    );
-    assert_eq!(start_in("1").await.kind(), ErrorKind::Retry, "the directory is locked");
+    let error = start_in("other").await;
+    assert_matches!(&error, StartError::Listen { address, .. } if *address == site.0[0]);
+    assert_from_system(&error, io::ErrorKind::AddrInUse);
+    let error = start_in("1/node.json/below").await;
+    assert_matches!(error, StartError::Stopped(Stop::Disk { .. }));
+    assert_from_system(&error, io::ErrorKind::NotADirectory);
+    assert_matches!(start_in("1").await, StartError::Locked { .. });
 }
 
 /// Neither another handle nor a proposal's future keeps the database open, even after a failure.
@@ -116,10 +119,9 @@ async fn shutdown_releases_the_state_machine() {
     let node = Node::start(site.config(1), machine).await.unwrap();
     let _proposal = node.propose(());
     let failure = node.stopped().await;
-    assert_eq!(node.try_read_stale(|_| ()), Ok(()));
     assert_eq!(node.clone().shutdown().await, failure);
     assert_eq!(Arc::strong_count(&lock), 1);
-    assert_eq!(node.try_read_stale(|_| ()), failure);
+    assert_eq!(node.read_stale(|_| ()).await, failure);
     assert_eq!(node.read(|_| ()).await, failure);
 }
 
@@ -127,8 +129,9 @@ async fn shutdown_releases_the_state_machine() {
 async fn a_dropped_proposal_can_be_repeated() {
     let site = Site::with_founders(1);
     let node = Node::start(site.config(1), ledger(&site, 1)).await.unwrap();
+    let mut id = node.new_client();
     for sequence in 1..=20 {
-        let id = RequestId { client: 1, sequence };
+        id = id.next();
         drop(node.propose_once(id, 1));
         assert_eq!(node.propose_once(id, 1).await, Ok(sequence));
     }
@@ -145,7 +148,7 @@ async fn no_setting_overflows() {
         .leader_priority(u64::MAX)
         .auto_replace();
     let refused = Node::start(config.clone().election_timeout(Duration::MAX), ledger(&site, 1));
-    assert_eq!(refused.await.unwrap_err().kind(), ErrorKind::Never);
+    assert_matches!(refused.await, Err(StartError::Config { .. }));
 
     let node = Node::start(config, ledger(&site, 1)).await.unwrap();
     assert_eq!(node.propose(1).await, Ok(1));

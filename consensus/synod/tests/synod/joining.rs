@@ -1,11 +1,12 @@
 //! Joining by a member's address, replacing a node that has lost its disk, and demoting a voter.
 
+use std::assert_matches;
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use synod::protocol::{Described, MultiPaxos, Paxos, PrimaryBackup, Raft};
-use synod::{Config, Error, ErrorKind, Node};
+use synod::{Config, Error, Node, Refusal, StartError, Stop};
 
 use crate::ledger::{Bug, Ledger};
 use crate::site::{Site, fails_with, leader, until};
@@ -20,6 +21,7 @@ pub(crate) fn ledger(site: &Site, id: u64) -> Ledger {
 }
 
 pub(crate) fn wipe(site: &Site, id: u64) {
+    assert!(site.is_created());
     for path in paths(site, id) {
         fs::remove_dir_all(path).unwrap();
     }
@@ -41,16 +43,6 @@ pub(crate) async fn until_sum(node: &Node<Ledger>, sum: u64) {
     until(async || node.read(|ledger| ledger.sum).await == Ok(sum)).await;
 }
 
-/// Repeats a call. Each of its failures must be of the kind that allows that.
-async fn retry(call: impl AsyncFn() -> Result<(), Error>) {
-    until(async || {
-        let Err(error) = call().await else { return true };
-        assert_eq!(error.kind(), ErrorKind::Retry, "{error}");
-        false
-    })
-    .await;
-}
-
 /// An added node takes its ID from any member, keeps it across a restart, and cannot take it twice.
 #[tokio::test]
 async fn an_added_node_needs_one_address() {
@@ -59,7 +51,7 @@ async fn an_added_node_needs_one_address() {
     first.propose(5).await.unwrap();
     let start = async |config| Node::start(config, ledger(&site, 2)).await;
     let refused = start(joiner(&site, 2, 1)).await;
-    assert_eq!(refused.as_ref().err().map(Error::kind), Some(ErrorKind::Never));
+    assert_matches!(refused, Err(StartError::Config { .. }));
     fails_with(refused, &["add_learner"]);
     first.add_learner(20, &site.0[1]).await.unwrap();
     fails_with(start(joiner(&site, 2, 1).cluster_name("other")).await, &["cluster_name"]);
@@ -73,7 +65,7 @@ async fn an_added_node_needs_one_address() {
     }
     wipe(&site, 2);
     let error = start(joiner(&site, 2, 1)).await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Removed, "{error}");
+    assert_matches!(error, StartError::DataLost { id: 20, .. });
 }
 
 /// Nodes join without an operator, also through a follower, and when the only founder is gone.
@@ -91,8 +83,8 @@ async fn a_cluster_outlives_its_founder() {
     };
     let second = join(2, 1).await;
     let _third = join(3, 2).await;
-    retry(async || second.remove(1).await).await;
-    assert_eq!(first.stopped().await.unwrap_err().kind(), ErrorKind::Removed);
+    second.remove(1).await.unwrap();
+    assert_eq!(first.stopped().await, Err(Error::Stopped(Stop::Removed)));
     assert_eq!(voters(&join(4, 3).await).len(), 3);
 }
 
@@ -118,7 +110,7 @@ async fn a_join_without_an_answer_can_be_retried() {
     let _silent = std::net::TcpListener::bind(&site.0[0]).unwrap();
     let config = joiner(&site, 2, 1).request_timeout(Duration::from_millis(1));
     let error = Node::start(config, ledger(&site, 2)).await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Retry, "{error}");
+    assert_matches!(error, StartError::Unavailable { .. });
     assert!(error.to_string().contains(&site.0[0]), "{error}");
 }
 
@@ -167,11 +159,15 @@ async fn empty_founders_wait_for_the_last_one() {
     let site = Site::with_founders(3);
     let start = |id| Node::start(site.config(id).auto_replace(), ledger(&site, id));
     tokio::select! {
-        started = start(1) => panic!("{started:?}"),
         started = start(2) => panic!("{started:?}"),
+        started = start(3) => panic!("{started:?}"),
         () = tokio::time::sleep(Duration::from_secs(3)) => {}
     }
-    retry(async || Node::start(site.config(1), ledger(&site, 1)).await.map(drop)).await;
+    until(async || match Node::start(site.config(2).create_new(true), ledger(&site, 2)).await {
+        Err(StartError::Locked { .. } | StartError::Listen { .. }) => false,
+        started => started.map(|_| true).unwrap(),
+    })
+    .await;
 }
 
 /// Two founders of four can vote, but cannot commit their names. The ID is used up all the same.
@@ -203,12 +199,12 @@ async fn demote_and_promote<P: Described + Send + 'static>(
     }
     let node = &nodes[choose(&nodes).await];
     let id = node.status().id;
-    retry(async || node.demote(id).await).await;
-    retry(async || node.demote(id).await).await;
+    node.demote(id).await.unwrap();
+    node.demote(id).await.unwrap();
     until(async || nodes.iter().all(|node| !voters(node).contains(&id))).await;
     assert_eq!(node.propose(1).await, Ok(4));
-    assert_eq!(node.demote(9).await.unwrap_err().kind(), ErrorKind::Never);
-    retry(async || node.promote(id).await).await;
+    assert_eq!(node.demote(9).await, Err(Error::Refused(Refusal::NoSuchMember)));
+    node.promote(id).await.unwrap();
     until(async || voters(node) == [1, 2, 3]).await;
 }
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use synod::{BoxError, Commit, DiskStateMachine, Position, StateView, decode, encode};
+use synod::{Batch, BoxError, DiskStateMachine, Key, StateView, decode, encode};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Bug {
@@ -19,7 +19,7 @@ pub(crate) struct Ledger {
     directory: PathBuf,
     bug: Bug,
     pub(crate) sum: u64,
-    position: Position,
+    position: Option<Vec<u8>>,
     replies: BTreeMap<u64, Option<Vec<u8>>>,
     /// Since it was opened.
     pub(crate) applied: usize,
@@ -32,13 +32,13 @@ impl Ledger {
         let (sum, mut position, replies) =
             read("ledger").map_or(Ok(Default::default()), |it| decode(&it))?;
         if bug == Bug::PositionApart {
-            position = read("position").map_or(Ok(Position::default()), |it| decode(&it))?;
+            position = read("position").map_or(Ok(None), |it| decode(&it))?;
         }
         Ok(Ledger { directory: directory.to_owned(), bug, sum, position, replies, applied: 0 })
     }
 
     fn bytes(&self) -> Vec<u8> {
-        encode(&(self.sum, self.position, &self.replies))
+        encode(&(self.sum, &self.position, &self.replies))
     }
 
     fn replace(&self, name: &str, bytes: &[u8]) -> Result<(), BoxError> {
@@ -61,28 +61,31 @@ impl DiskStateMachine for Ledger {
     type Command = u64;
     type Reply = u64;
 
-    fn applied_position(&self) -> Result<Position, BoxError> {
-        Ok(self.position)
+    fn has_data(&self) -> Result<bool, BoxError> {
+        Ok(self.sum > 0)
     }
 
-    fn apply_batch(&mut self, _: u64, commands: Vec<u64>) -> Result<Vec<u64>, BoxError> {
-        self.applied += commands.len();
+    fn record(&self, key: Key) -> Result<Option<Vec<u8>>, BoxError> {
+        Ok(match key {
+            Key::Position => self.position.clone(),
+            Key::Reply(client) => self.replies.get(&client).cloned().flatten(),
+        })
+    }
+
+    fn apply_transaction(&mut self, batch: Batch<Self>) -> Result<(), BoxError> {
         self.sum += u64::from(self.bug == Bug::CountsBatches);
-        let add = |amount| {
+        let records = batch.run(|amount| {
+            self.applied += 1;
             self.sum += amount;
-            self.sum
-        };
-        Ok(commands.into_iter().map(add).collect())
-    }
-
-    fn commit_batch(&mut self, commit: &Commit) -> Result<(), BoxError> {
-        self.position = commit.position;
-        self.replies.extend(commit.replies.clone());
+            Ok(self.sum)
+        })?;
+        for (key, record) in records {
+            match key {
+                Key::Position => self.position = record,
+                Key::Reply(client) => _ = self.replies.insert(client, record),
+            }
+        }
         self.save()
-    }
-
-    fn stored_reply(&self, client: u64) -> Result<Option<Vec<u8>>, BoxError> {
-        Ok(self.replies.get(&client).cloned().flatten())
     }
 
     /// No test cuts real power.
@@ -91,13 +94,18 @@ impl DiskStateMachine for Ledger {
     }
 
     fn state_view(&mut self) -> Result<Box<dyn StateView>, BoxError> {
-        Ok(Box::new(self.bytes()))
+        Ok(Box::new(encode(&(self.sum, &self.replies))))
     }
 
-    fn install_snapshot(&mut self, _: Position, snapshot: &mut dyn Read) -> Result<(), BoxError> {
+    fn install_snapshot(
+        &mut self,
+        position: &[u8],
+        snapshot: &mut dyn Read,
+    ) -> Result<(), BoxError> {
         let mut bytes = Vec::new();
         snapshot.read_to_end(&mut bytes)?;
-        (self.sum, self.position, self.replies) = decode(&bytes)?;
+        (self.sum, self.replies) = decode(&bytes)?;
+        self.position = Some(position.to_vec());
         self.save()
     }
 }

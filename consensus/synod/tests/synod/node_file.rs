@@ -12,6 +12,7 @@ const BOTH: [&str; 2] = ["node.json", "node.json.copy"];
 
 /// Changes the ID, so that the file is still valid JSON.
 fn damage(site: &Site, id: u64, names: &[&str]) {
+    assert!(site.is_created());
     for name in names {
         let path = site.1.path().join(id.to_string()).join(name);
         let text = fs::read_to_string(&path).unwrap();

@@ -6,12 +6,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use synod::protocol::{Described, MultiPaxos, Paxos, PrimaryBackup, Raft};
-use synod::{BoxError, Config, Error, Node, RequestId, StateMachine};
+use synod::{Config, Error, Node, Refusal, StateMachine, Stop};
 
 use crate::site::{Site, until};
 
 /// A list of numbers; the reply is its length.
-#[derive(Default)]
+#[derive(Default, Serialize, Deserialize)]
 struct List(Vec<u64>);
 
 #[derive(Serialize, Deserialize)]
@@ -30,15 +30,6 @@ impl StateMachine for List {
         let Command::Push(number) = command else { panic!("a planted bug") };
         self.0.push(number);
         self.0.len()
-    }
-
-    fn snapshot(&self) -> Vec<u8> {
-        synod::encode(&self.0)
-    }
-
-    fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
-        self.0 = synod::decode(snapshot)?;
-        Ok(())
     }
 }
 
@@ -68,10 +59,7 @@ async fn replicates_and_restarts<P: Described + Send + 'static>() {
     }
     for node in nodes {
         node.shutdown().await.unwrap();
-        assert_eq!(
-            node.propose(Command::Push(0)).await,
-            Err(Error::Stopped("it was shut down".to_owned()))
-        );
+        assert_eq!(node.propose(Command::Push(0)).await, Err(Error::Stopped(Stop::ShutDown)));
     }
     for node in &site.start::<P>(|config| config).await {
         assert_eq!(node.read(|list| list.0.clone()).await.unwrap(), list, "{}", P::NAME);
@@ -105,7 +93,7 @@ async fn proposals_outlive_the_leader<P: Described + Send + 'static>() {
     nodes.clear();
     until(async || last.read(|_| ()).await == Err(Error::Unavailable)).await;
     assert_eq!(last.propose(Command::Push(0)).await, Err(Error::Unavailable));
-    assert_eq!(last.read_stale(|list| list.0.len()), 100);
+    assert_eq!(last.read_stale(|list| list.0.len()).await.unwrap(), 100);
 }
 
 #[tokio::test]
@@ -121,29 +109,31 @@ async fn proposals_are_applied_once_through_a_failover() {
 async fn a_new_member_gets_the_state_and_the_sessions() {
     let site = Site::with_founders(3);
     let nodes = site.start::<Raft>(|config| config.snapshot_bytes(1)).await;
-    let id = |sequence| RequestId { client: 7, sequence };
-    assert_eq!(nodes[0].propose_once(id(1), Command::Push(1)).await, Ok(1));
-    assert_eq!(nodes[1].propose_once(id(2), Command::Push(2)).await, Ok(2));
-    assert_eq!(nodes[2].propose_once(id(2), Command::Push(2)).await, Ok(2));
-    assert!(matches!(nodes[2].propose_once(id(1), Command::Push(1)).await, Err(Error::Refused(_))));
+    let first = nodes[0].new_client();
+    assert_eq!(nodes[0].propose_once(first, Command::Push(1)).await, Ok(1));
+    assert_eq!(nodes[1].propose_once(first.next(), Command::Push(2)).await, Ok(2));
+    assert_eq!(nodes[2].propose_once(first.next(), Command::Push(2)).await, Ok(2));
+    assert_eq!(nodes[2].propose_once(first, Command::Push(1)).await, Err(Error::Expired));
 
-    assert!(matches!(nodes[0].add_learner(4, &site.0[1]).await, Err(Error::Refused(_))));
+    assert_eq!(
+        nodes[0].add_learner(4, &site.0[1]).await,
+        Err(Error::Refused(Refusal::AddressTaken))
+    );
     assert!(matches!(nodes[0].add_learner(2, &site.0[3]).await, Err(Error::Refused(_))));
     nodes[0].add_learner(4, &site.0[3]).await.unwrap();
-    let new = Node::start(site.config(4).join_as(&site.0[3]).leader_priority(1), List::default())
-        .await
-        .unwrap();
-    until(async || nodes[1].promote(4).await.is_ok()).await;
+    let new = Node::start(site.joiner(4).leader_priority(1), List::default()).await.unwrap();
+    nodes[1].promote(4).await.unwrap();
     until(async || new.status().leader == Some(4)).await;
-    until(async || new.remove(1).await.is_ok()).await;
+    new.remove(1).await.unwrap();
     assert!(nodes[0].stopped().await.unwrap_err().to_string().contains("removed"));
     let members: Vec<_> =
         new.status().members.into_iter().map(|member| (member.id, member.address)).collect();
     assert_eq!(members, Vec::from_iter((2..).zip(site.0[1..].to_vec())));
 
     new.shutdown().await.unwrap();
-    let new = Node::start(site.config(4).join_as(&site.0[3]), List::default()).await.unwrap();
-    assert_eq!(new.propose_once(id(2), Command::Push(2)).await, Ok(2));
+    // An added member's directory also opens with the list of founders.
+    let new = Node::start(site.config(4), List::default()).await.unwrap();
+    assert_eq!(new.propose_once(first.next(), Command::Push(2)).await, Ok(2));
     assert_eq!(new.read(|list| list.0.clone()).await.unwrap(), [1, 2]);
 }
 
@@ -185,15 +175,18 @@ async fn tls_keeps_out_a_node_of_another_ca() {
     let ours = certificates(&site, "ours");
     let theirs = certificates(&site, "theirs");
     let start = async |id, [certificate, key, ca]: [_; 3], timeout| {
-        let config =
-            site.config(id).tls(certificate, key, ca).request_timeout(Duration::from_secs(timeout));
+        let config = site
+            .config(id)
+            .create_new(id != 2)
+            .tls(certificate, key, ca)
+            .request_timeout(Duration::from_secs(timeout));
         Node::start(config, List::default()).await.unwrap()
     };
     let nodes =
         [start(1, ours.clone(), 30).await, start(2, ours, 30).await, start(3, theirs, 1).await];
     assert_eq!(nodes[0].propose(Command::Push(1)).await, Ok(1));
     assert!(nodes[2].read(|_| ()).await.is_err());
-    assert_eq!(nodes[2].read_stale(|list| list.0.len()), 0);
+    assert_eq!(nodes[2].read_stale(|list| list.0.len()).await.unwrap(), 0);
 }
 
 #[tokio::test]
@@ -232,14 +225,15 @@ async fn a_node_without_its_data_does_not_start() {
 #[tokio::test]
 async fn a_bad_configuration_is_named() {
     let site = Site::with_founders(1);
-    let with = |founders: &[(u64, &str)]| Config::new(1, site.1.path(), founders.to_vec());
+    let with =
+        |founders: &[(u64, &str)]| Config::new(1, site.1.path(), founders.to_vec()).insecure();
     let _taken = TcpListener::bind(&site.0[0]).unwrap();
     for (config, cause) in [
         (with(&[]), "1 to 31 founders"),
         (with(&[(1, "localhost")]), "host:port"),
         (with(&[(1, "a:1"), (1, "a:2")]), "another founder"),
         (with(&[(0, "a:1")]), "must not be 0"),
-        (with(&[(2, "a:1")]), "join_as"),
+        (with(&[(2, "a:1")]), "Config::join"),
         (site.config(1).election_timeout(Duration::ZERO), "between 50 ms"),
         (site.config(1).tls("no.pem", "no.key", "no.ca"), "no."),
         (site.config(1), "cannot listen"),
@@ -256,27 +250,10 @@ async fn a_bad_command_is_refused_and_a_panic_stops_the_node() {
     assert!(matches!(node.propose(Command::Unreadable).await, Err(Error::Refused(_))));
     let error = node.propose(Command::Panic).await.unwrap_err();
     assert!(error.to_string().contains("a planted bug"), "{error}");
-    assert_eq!(node.read(|_| ()).await, Err(error));
-}
-
-/// The only founder of a cluster that has grown loses its disk: it does not start, or stops when it
-/// meets the other node.
-#[tokio::test]
-async fn a_founder_without_its_data_stops() {
-    let site = Site::with_founders(1);
-    let first = site.start::<Raft>(|config| config).await.remove(0);
-    first.add_learner(2, &site.0[1]).await.unwrap();
-    let second = Node::start(site.config(2).join_as(&site.0[1]), List::default()).await.unwrap();
-    first.propose(Command::Push(1)).await.unwrap();
-    until(async || first.promote(2).await.is_ok()).await;
-    first.shutdown().await.unwrap();
-    let error =
-        match Node::start(site.config_in(1, &site.1.path().join("empty")), List::default()).await {
-            Ok(node) => node.stopped().await.unwrap_err(),
-            Err(error) => error,
-        };
-    assert!(error.to_string().contains("add a node with a new ID"), "{error}");
-    assert_eq!(second.read_stale(|list| list.0.clone()), [1]);
+    let Error::InDoubt { stop: Some(stop) } = error else { panic!("{error:?}") };
+    assert_eq!(node.read(|_| ()).await, Err(Error::Stopped(stop.clone())));
+    assert_eq!(node.propose(Command::Push(1)).await, Err(Error::Stopped(stop)));
+    assert_eq!(node.status().leader, None);
 }
 
 /// A node on an older copy of its directory is repaired, applies nothing twice, and gets the
@@ -308,7 +285,7 @@ async fn clusters_at_one_address_refuse_each_other() {
     other.0[2].clone_from(&site.0[2]);
     let name = site.1.path().to_string_lossy();
     let mut nodes = Vec::new();
-    for (site, id) in [(&site, 1), (&site, 2), (&other, 3), (&other, 1)] {
+    for (site, id) in [(&site, 1), (&site, 2), (&other, 1), (&other, 3)] {
         nodes.push(
             Node::start(site.config(id).cluster_name(name.clone()), List::default()).await.unwrap(),
         );

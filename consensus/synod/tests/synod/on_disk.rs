@@ -4,12 +4,14 @@ use std::fs;
 use std::path::PathBuf;
 
 use synod::protocol::Raft;
-use synod::{Config, Error, Node, RequestId};
+use synod::{BoxError, Config, Node, RequestId, StartError};
 
 use crate::ledger::{Bug, Ledger};
 use crate::site::{Site, fails_with, until};
 
-pub(crate) const ONCE: RequestId = RequestId { client: 7, sequence: 1 };
+pub(crate) fn once() -> RequestId {
+    "7-1-0".parse().unwrap()
+}
 
 impl Site {
     pub(crate) fn files(&self, id: u64) -> PathBuf {
@@ -24,7 +26,7 @@ impl Site {
         self.start_each::<Raft, _>(change, |id| self.ledger(id)).await
     }
 
-    async fn restart(&self, id: u64) -> Result<Node<Ledger>, Error> {
+    async fn restart(&self, id: u64) -> Result<Node<Ledger>, StartError> {
         Node::start(self.config(id), self.ledger(id)).await
     }
 }
@@ -36,13 +38,13 @@ async fn a_restart_applies_only_what_the_files_lack() {
     let node = site.restart(1).await.unwrap();
     node.propose(1).await.unwrap();
     node.snapshot().await.unwrap();
-    assert_eq!(node.propose_once(ONCE, 10).await, Ok(11));
+    assert_eq!(node.propose_once(once(), 10).await, Ok(11));
     let earlier = fs::read(site.files(1).join("ledger")).unwrap();
     node.propose(100).await.unwrap();
     drop(node);
     for lacking in [0, 1] {
         let node = site.restart(1).await.unwrap();
-        assert_eq!(node.propose_once(ONCE, 10).await, Ok(11));
+        assert_eq!(node.propose_once(once(), 10).await, Ok(11));
         assert_eq!(node.read(|it| (it.sum, it.applied)).await, Ok((111, lacking)));
         drop(node);
         fs::write(site.files(1).join("ledger"), &earlier).unwrap();
@@ -60,10 +62,10 @@ async fn lost_files_stop_the_node_and_then_come_from_a_peer() {
         node.snapshot().await.unwrap();
     }
     fs::remove_dir_all(site.files(3)).unwrap();
-    until(async || nodes[0].propose_once(ONCE, 10).await == Ok(11)).await;
+    until(async || nodes[0].propose_once(once(), 10).await == Ok(11)).await;
     fails_with(nodes[2].stopped().await, &["Ledger", "No such file"]);
     nodes[2] = site.restart(3).await.unwrap();
-    until(async || nodes[2].propose_once(ONCE, 10).await == Ok(11)).await;
+    until(async || nodes[2].propose_once(once(), 10).await == Ok(11)).await;
     assert_eq!(nodes[2].read(|it| it.sum).await, Ok(11));
 }
 
@@ -81,7 +83,9 @@ async fn files_of_another_log_are_refused() {
         &["is empty, but"],
     );
     for (log, files) in [(&long, &short), (&short, &long)] {
-        let outcome = async { Node::start(log.config(1), files.ledger(1)).await?.propose(1).await };
+        let outcome = async {
+            Ok::<_, BoxError>(Node::start(log.config(1), files.ledger(1)).await?.propose(1).await?)
+        };
         fails_with(outcome.await, &["another cluster"]);
     }
 }

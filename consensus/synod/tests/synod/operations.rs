@@ -7,7 +7,7 @@ use std::time::Duration;
 use synod::Node;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::on_disk::ONCE;
+use crate::on_disk::once;
 use crate::site::{Site, fails_with, leader, until};
 
 #[tokio::test]
@@ -20,7 +20,10 @@ async fn the_leaders_task_and_the_status_follow_the_leadership() {
         let task = move |term| {
             let (mut alive, dropped) = oneshot::channel::<()>();
             sender.send((place, term, dropped)).unwrap();
-            async move { alive.closed().await }
+            async move {
+                alive.closed().await;
+                Ok(())
+            }
         };
         tokio::spawn(async move { node.while_leader(task).await });
     }
@@ -54,7 +57,7 @@ async fn a_backup_founds_another_cluster() {
     let (old, new) = (Site::with_founders(1), Site::with_founders(3));
     let (path, cut) = (old.1.path().join("backup"), old.1.path().join("cut"));
     let node = old.ledgers(|config| config).await.remove(0);
-    node.propose_once(ONCE, 5).await.unwrap();
+    node.propose_once(once(), 5).await.unwrap();
     node.backup(&path).await.unwrap();
     fails_with(node.backup(path.join("below")).await, &["cannot write the backup"]);
     drop(node);
@@ -67,7 +70,7 @@ async fn a_backup_founds_another_cluster() {
     for sum in [6, 7] {
         let nodes = new.ledgers(|config| config.restore_from(&path)).await;
         assert_eq!(
-            (nodes[0].propose_once(ONCE, 5).await, nodes[1].propose(1).await),
+            (nodes[0].propose_once(once(), 5).await, nodes[1].propose(1).await),
             (Ok(5), Ok(sum))
         );
     }
@@ -84,7 +87,7 @@ async fn a_survivor_continues_alone_and_grows_again() {
     let node = forced().await.unwrap();
     assert_eq!((node.propose(1).await, node.status().members.len()), (Ok(6), 1));
     node.add_learner(4, &site.0[3]).await.unwrap();
-    let new = Node::start(site.config(4).join_as(&site.0[3]), site.ledger(4)).await.unwrap();
+    let new = Node::start(site.joiner(4), site.ledger(4)).await.unwrap();
     until(async || new.read(|it| it.sum).await == Ok(6)).await;
 
     // The option was left in place, and forces again only after a start without it.
@@ -111,7 +114,7 @@ async fn nodes_move_to_new_addresses() {
         Node::start(site.config(id).moved([(id, address)]), site.ledger(id)).await
     };
     let nodes = [start(1, &new[0]).await.unwrap(), start(2, &new[1]).await.unwrap()];
-    until(async || nodes[0].set_address(3, &new[3]).await.is_ok()).await;
+    nodes[0].set_address(3, &new[3]).await.unwrap();
     let third = start(3, &new[3]).await.unwrap();
     until(async || third.read(|it| it.sum).await == Ok(5)).await;
 }

@@ -1,14 +1,16 @@
 //! A node whose state machine is busy: it gets no vote, does not lead, and its calls neither block
 //! nor hang.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use synod::protocol::{Described, MultiPaxos, PrimaryBackup, Raft};
-use synod::{BoxError, Config, Error, ErrorKind, Node, StateMachine};
+use synod::{BoxError, Config, Error, Node, StartError, StateMachine, Stop};
+use tokio::time::timeout;
 
-use crate::site::{Site, fails_with, leader, until};
+use crate::site::{Site, block_on, fails_with, leader, until};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -41,7 +43,8 @@ impl Gate {
 }
 
 /// Counts commands behind a gate. The cell makes it not `Sync`, so its readers take turns.
-struct Counter(std::cell::Cell<u64>, Arc<Gate>);
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct Counter(std::cell::Cell<u64>, #[serde(skip)] Arc<Gate>);
 
 impl StateMachine for Counter {
     type Command = ();
@@ -93,35 +96,37 @@ async fn a_learner_gets_its_vote_after_its_install() {
     gate.holds().await;
 
     // These timeouts also give an automatic promotion its time.
-    assert_eq!(second.ready().await, Err(Error::Timeout));
-    assert_eq!(second.read(|_| ()).await.unwrap_err().kind(), ErrorKind::Retry);
-    assert_eq!(second.backup_stale(site.1.path().join("backup")).await, Err(Error::Timeout));
-    fails_with(first.promote(second.status().id).await, &["not caught up"]);
+    assert_eq!(second.ready().await, Err(Error::Unavailable));
+    assert_matches!(second.read(|_| ()).await, Err(Error::Unavailable | Error::Busy));
+    assert_eq!(second.backup_stale(site.1.path().join("backup")).await, Err(Error::Busy));
+    assert!(timeout(TIMEOUT * 2, first.promote(second.status().id)).await.is_err());
     until(async || first.followers().await[0].receives_snapshot).await;
     assert!(first.followers().await[0].lag > 0);
     assert_eq!(voters(&first), 1);
 
     gate.open();
     until(async || second.ready().await.is_ok() && voters(&first) == 2).await;
-    assert_eq!(second.read_stale(|counter| counter.0.get()), 1);
+    assert_eq!(second.read_stale(|counter| counter.0.get()).await.unwrap(), 1);
 }
 
 /// A member with the whole log, whose state machine lags, is neither promoted nor left alone.
 #[tokio::test]
 async fn changes_wait_for_a_state_machine_that_lags() {
     let site = Site::with_founders(1);
-    let first = start_ready(site.config(1).leader_priority(1), &Arc::default()).await;
+    let config = site.config(1).leader_priority(1).request_timeout(TIMEOUT * 7);
+    let first = start_ready(config, &Arc::default()).await;
     first.add_learner(2, &site.0[1]).await.unwrap();
     let gate = Arc::<Gate>::default();
-    let _second = start_ready(site.second(), &gate).await;
+    let _second = start_ready(site.joiner(2), &gate).await;
     // A member must have been connected for five seconds before a removal relies on it.
     let connected = tokio::time::sleep(Duration::from_secs(5));
 
     gate.close();
     first.propose(()).await.unwrap();
-    fails_with(first.promote(2).await, &["not caught up"]);
+    let mut promotion = std::pin::pin!(first.promote(2));
+    assert!(timeout(TIMEOUT * 2, &mut promotion).await.is_err());
     gate.open();
-    until(async || first.promote(2).await.is_ok()).await;
+    promotion.await.unwrap();
 
     connected.await;
     until(async || first.status().leader == Some(1)).await;
@@ -139,9 +144,10 @@ async fn calls_time_out_behind_a_busy_state_machine() {
     let gate = Arc::<Gate>::default();
     let node = start_ready(site.config(1).request_timeout(TIMEOUT), &gate).await;
     gate.close();
-    assert_eq!(node.propose(()).await, Err(Error::Timeout));
+    assert_eq!(node.propose(()).await, Err(Error::InDoubt { stop: None }));
     gate.holds().await;
-    assert_eq!(node.read(|_| ()).await, Err(Error::Timeout));
+    assert_eq!(node.read(|_| ()).await, Err(Error::Busy));
+    assert_eq!(node.read_stale(|_| ()).await, Err(Error::Busy));
     gate.open();
     until(async || node.read(|counter| counter.0.get()).await == Ok(1)).await;
 }
@@ -154,18 +160,18 @@ async fn a_read_does_not_block_its_runtime() {
     let node = start_ready(site.config(1), &gate).await;
     gate.close();
     let reader = node.clone();
-    let query = std::thread::spawn(move || reader.read_stale(|counter| counter.1.pass()));
+    let query = std::thread::spawn(move || block_on(reader.read_stale(|counter| counter.1.pass())));
     gate.holds().await;
     let mut read = std::pin::pin!(node.read(|counter| counter.0.get()));
-    assert!(tokio::time::timeout(TIMEOUT / 2, &mut read).await.is_err());
+    assert!(timeout(TIMEOUT / 2, &mut read).await.is_err());
     gate.open();
     assert_eq!(read.await, Ok(0));
-    query.join().unwrap();
+    query.join().unwrap().unwrap();
 }
 
 /// A shutdown sends a command's caller to another node, even before `apply` has returned.
 #[tokio::test]
-async fn a_command_in_flight_at_a_shutdown_may_be_retried() {
+async fn a_command_in_flight_at_a_shutdown_is_in_doubt() {
     let site = Site::with_founders(1);
     let gate = Arc::<Gate>::default();
     let node = start_ready(site.config(1), &gate).await;
@@ -179,7 +185,7 @@ async fn a_command_in_flight_at_a_shutdown_may_be_retried() {
     };
     let (stopped, error) = tokio::join!(node.shutdown(), caller);
     assert_eq!(stopped, Ok(()));
-    assert!(matches!(error, Error::Stopped(_)) && error.kind() == ErrorKind::Retry, "{error}");
+    assert_eq!(error, Error::InDoubt { stop: Some(Stop::ShutDown) });
 }
 
 /// Three founders, each behind its own gate. Node 1 has the highest priority, and leads.
@@ -244,7 +250,7 @@ async fn the_directory_is_locked_until_the_last_batch_ends() {
     drop((command, node));
 
     let restart = async || Node::start(site.config(1), Counter(0.into(), Arc::default())).await;
-    assert_eq!(restart().await.unwrap_err().kind(), ErrorKind::Retry);
+    assert_matches!(restart().await, Err(StartError::Locked { .. }));
     gate.open();
     until(async || restart().await.is_ok()).await;
 }

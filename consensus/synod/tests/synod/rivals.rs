@@ -17,7 +17,8 @@ async fn a_node_that_is_restored_alone_counts_the_conflict() {
     first.shutdown().await.unwrap();
 
     let config = Config::new(1, site.1.path().join("restored"), [(1, site.0[0].clone())]);
-    let restored = Node::start(config.restore_from(&backup), site.ledger(9)).await.unwrap();
+    let restored =
+        Node::start(config.restore_from(&backup).create_new(true), site.ledger(9)).await.unwrap();
     until(async || {
         let page = restored.metrics().await;
         let count =

@@ -10,7 +10,6 @@ use synod::sim::{Failure, FailureKind, Mutant, Simulation, Summary};
 use synod_node::machine_mutants::Mutant as LeadershipMutant;
 
 use crate::ledger::{Bug, Ledger};
-use crate::site::usual_snapshot;
 use crate::versions::{New, NewCommand, Old, OldCommand};
 
 /// The time with faults in runs that test the founding, or a trial after the faults.
@@ -42,8 +41,6 @@ impl StateMachine for Planted {
         }
         true
     }
-
-    usual_snapshot!();
 }
 
 #[track_caller]
@@ -136,7 +133,8 @@ fn every_mutant_of_the_applier() {
             Mutant::IgnoresFeatureLevels => upgrade(0).run(),
             // Few seeds find these, so each search begins at the first that is known to.
             Mutant::NewMemberReplaysLog => ledger(Bug::None).seeds(37..=200).run(),
-            Mutant::ReportsLogAsProgress => ledger(Bug::None).seeds(25..=400).run(),
+            Mutant::ReportsLogAsProgress => ledger(Bug::None).seeds(27..=400).run(),
+            Mutant::LeaderFounds => sum().duration(BRIEF * 4).seeds(17..=400).run(),
             Mutant::KeepsOwnInitialState => sum().seeds(22..=200).run(),
             Mutant::SnapshotDropsParts => sum().duration(BRIEF).seeds(482..=2000).run(),
             _ => ledger(Bug::None).seeds(1..=200).run(),

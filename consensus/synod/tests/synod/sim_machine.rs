@@ -9,7 +9,7 @@ use synod::sim::{FailureKind, Rng, Simulate, Simulation};
 use synod::{BoxError, StateMachine};
 
 /// Equal maps have different snapshots, because their orders differ.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Map {
     values: HashMap<u64, u64>,
     /// A bug: `restore` keeps the keys that the snapshot does not have.

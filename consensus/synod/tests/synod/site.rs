@@ -2,6 +2,7 @@
 
 use std::net::Ipv4Addr;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -16,6 +17,8 @@ pub(crate) struct Site(
     pub(crate) TempDir,
     usize,
     #[expect(dead_code, reason = "they reserve the ports")] [TcpSocket; 4],
+    /// Whether node 1 is known to have created the cluster.
+    AtomicBool,
 );
 
 /// Binds a port without listening. Linux lets a node bind it too, but gives it to no other test and
@@ -31,16 +34,32 @@ impl Site {
     pub(crate) fn with_founders(founders: usize) -> Site {
         let ports = [(); 4].map(|()| reserve_port());
         let addresses = ports.iter().map(|port| port.local_addr().unwrap().to_string()).collect();
-        Site(addresses, tempfile::tempdir().unwrap(), founders, ports)
+        Site(addresses, tempfile::tempdir().unwrap(), founders, ports, AtomicBool::new(false))
     }
 
+    /// Whether node 1 has ever started. Call it before deleting that node's directory.
+    pub(crate) fn is_created(&self) -> bool {
+        self.4.fetch_or(self.1.path().join("1/node.json").exists(), Relaxed);
+        self.4.load(Relaxed)
+    }
+
+    /// The configuration of a founder. That of node 1 has `create_new` until that node has started.
     pub(crate) fn config(&self, id: u64) -> Config {
         self.config_in(id, &self.1.path().join(id.to_string()))
     }
 
     pub(crate) fn config_in(&self, id: u64, directory: &Path) -> Config {
         let founders = (1..).zip(self.0[..self.2].to_vec());
-        let config = Config::new(id, directory, founders);
+        self.named(Config::new(id, directory, founders).create_new(id == 1 && !self.is_created()))
+    }
+
+    /// The configuration of a node that is added later, at the address with this number.
+    pub(crate) fn joiner(&self, number: usize) -> Config {
+        let directory = self.1.path().join(number.to_string());
+        self.named(Config::join(directory, &self.0[number - 1], &self.0[..self.2]))
+    }
+
+    fn named(&self, config: Config) -> Config {
         // Another test may get a port that this one has used.
         config
             .cluster_name(self.1.path().to_string_lossy())
@@ -83,21 +102,10 @@ pub(crate) async fn leader<S: DiskStateMachine>(nodes: &[Node<S>]) -> usize {
     found.unwrap()
 }
 
-/// `snapshot` and `restore` as the manual has them.
-macro_rules! usual_snapshot {
-    () => {
-        fn snapshot(&self) -> Vec<u8> {
-            synod::encode(self)
-        }
-
-        fn restore(&mut self, snapshot: &[u8]) -> Result<(), synod::BoxError> {
-            *self = synod::decode(snapshot)?;
-            Ok(())
-        }
-    };
+/// Runs a future on a thread without a runtime.
+pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(future)
 }
-
-pub(crate) use usual_snapshot;
 
 #[track_caller]
 pub(crate) fn fails_with<T>(result: Result<T, impl ToString>, words: &[&str]) {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use synod::StateMachine;
 use synod::protocol::Raft;
 
-use crate::site::{Site, leader, until, usual_snapshot};
+use crate::site::{Site, block_on, leader, until};
 
 #[derive(Default, Serialize, Deserialize)]
 struct Lengths(HashMap<usize, HashSet<usize>>);
@@ -19,8 +19,6 @@ impl StateMachine for Lengths {
     fn apply(&mut self, text: String) {
         self.0.insert(self.0.len(), (0..20).map(|more| text.len() + more).collect());
     }
-
-    usual_snapshot!();
 }
 
 /// While two reads hold the leader's state, a follower's writes succeed, also beyond the backlog
@@ -33,7 +31,9 @@ async fn a_stalled_leader_refuses_no_write() {
     let follower = &nodes[(place + 1) % 3];
     static TOGETHER: Barrier = Barrier::new(3);
     for node in [nodes[place].clone(), nodes[place].clone()] {
-        std::thread::spawn(move || node.read_stale(|_| (TOGETHER.wait(), TOGETHER.wait())));
+        std::thread::spawn(move || {
+            block_on(node.read_stale(|_| (TOGETHER.wait(), TOGETHER.wait())))
+        });
     }
     TOGETHER.wait();
     for _ in 0..120 {

@@ -1,18 +1,11 @@
-//! Rows in a file, whose transactions are single calls, and whose views a test can replace.
+//! Rows in a file, whose views a test can replace.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use synod::{BoxError, Commit, DiskStateMachine, Position, StateView, decode, encode};
-
-/// Whether a table implements `has_data`.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum HasData {
-    Implemented,
-    Default,
-}
+use synod::{Batch, BoxError, DiskStateMachine, Key, StateView, decode, encode};
 
 type MakeView = Box<dyn Fn(Vec<u8>) -> Box<dyn StateView> + Send>;
 
@@ -20,8 +13,7 @@ pub(crate) struct Table {
     pub(crate) path: PathBuf,
     pub(crate) rows: Vec<u64>,
     replies: BTreeMap<u64, Option<Vec<u8>>>,
-    position: Position,
-    pub(crate) has_data: HasData,
+    position: Option<Vec<u8>>,
     /// Creates a view from the bytes that it should write.
     pub(crate) view: MakeView,
 }
@@ -33,11 +25,11 @@ impl Table {
         let (rows, replies, position) =
             if path.exists() { decode(&fs::read(&path)?)? } else { Default::default() };
         let view: MakeView = Box::new(|bytes| Box::new(bytes));
-        Ok(Table { path, rows, replies, position, has_data: HasData::Implemented, view })
+        Ok(Table { path, rows, replies, position, view })
     }
 
     fn bytes(&self) -> Vec<u8> {
-        encode(&(&self.rows, &self.replies, self.position))
+        encode(&(&self.rows, &self.replies, &self.position))
     }
 
     pub(crate) fn save(&self) -> Result<(), BoxError> {
@@ -51,30 +43,29 @@ impl DiskStateMachine for Table {
     type Command = u64;
     type Reply = usize;
 
-    fn applied_position(&self) -> Result<Position, BoxError> {
-        Ok(self.position)
+    fn has_data(&self) -> Result<bool, BoxError> {
+        Ok(!self.rows.is_empty())
     }
 
-    fn has_data(&self) -> Result<Option<bool>, BoxError> {
-        Ok((self.has_data == HasData::Implemented).then_some(!self.rows.is_empty()))
+    fn record(&self, key: Key) -> Result<Option<Vec<u8>>, BoxError> {
+        Ok(match key {
+            Key::Position => self.position.clone(),
+            Key::Reply(client) => self.replies.get(&client).cloned().flatten(),
+        })
     }
 
-    fn apply_transaction(
-        &mut self,
-        _: u64,
-        rows: Vec<u64>,
-        finish: impl FnOnce(Vec<usize>) -> Result<Commit, BoxError>,
-    ) -> Result<(), BoxError> {
-        let first = self.rows.len();
-        self.rows.extend(rows);
-        let commit = finish((first..self.rows.len()).collect())?;
-        self.position = commit.position;
-        self.replies.extend(commit.replies);
+    fn apply_transaction(&mut self, batch: Batch<Self>) -> Result<(), BoxError> {
+        let records = batch.run(|row| {
+            self.rows.push(row);
+            Ok(self.rows.len() - 1)
+        })?;
+        for (key, record) in records {
+            match key {
+                Key::Position => self.position = record,
+                Key::Reply(client) => _ = self.replies.insert(client, record),
+            }
+        }
         self.save()
-    }
-
-    fn stored_reply(&self, client: u64) -> Result<Option<Vec<u8>>, BoxError> {
-        Ok(self.replies.get(&client).cloned().flatten())
     }
 
     /// No test cuts real power.
@@ -86,11 +77,11 @@ impl DiskStateMachine for Table {
         Ok((self.view)(self.bytes()))
     }
 
-    fn install_snapshot(&mut self, at: Position, snapshot: &mut dyn Read) -> Result<(), BoxError> {
+    fn install_snapshot(&mut self, at: &[u8], snapshot: &mut dyn Read) -> Result<(), BoxError> {
         let mut bytes = Vec::new();
         snapshot.read_to_end(&mut bytes)?;
-        (self.rows, self.replies, _) = decode::<(_, _, Position)>(&bytes)?;
-        self.position = at;
+        (self.rows, self.replies, _) = decode::<(_, _, Option<Vec<u8>>)>(&bytes)?;
+        self.position = Some(at.to_vec());
         self.save()
     }
 }

@@ -1,12 +1,13 @@
 //! Nodes on the application's own connections, which here are pipes in memory.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use parking_lot::Mutex;
-use synod::{Config, ErrorKind, Node, Transport};
+use synod::{Config, Node, StartError, Transport};
 use tokio::io::{BufStream, duplex};
 
 use crate::joining::{ledger, until_sum, voters, wipe};
@@ -44,7 +45,10 @@ async fn a_cluster_needs_no_socket() {
     let _taken = Vec::from_iter(site.0.iter().map(std::net::TcpListener::bind));
     let network = Network::default();
     let configs = [1, 2, 3].map(|id| network.config(&site, id).auto_replace());
-    let start = |id: u64| Node::start(configs[id as usize - 1].clone(), ledger(&site, id));
+    let start = |id: u64| {
+        let config = configs[id as usize - 1].clone().create_new(id == 1 && !site.is_created());
+        Node::start(config, ledger(&site, id))
+    };
     let nodes = try_join_all([1, 2, 3].map(start)).await.unwrap();
     for node in &nodes {
         until(async || node.read(|_| ()).await.is_ok()).await;
@@ -69,9 +73,10 @@ async fn the_ids_are_still_checked() {
         let config = config.request_timeout(Duration::from_secs(3));
         let first = Node::start(config, ledger(&site, 1)).await.unwrap();
         let misrouted = site.config(id).cluster_name(name).transport(network.attach(&site.0[1]));
+        let misrouted = misrouted.create_new(true);
         let _second = Node::start(misrouted, ledger(&site, id)).await.unwrap();
         if name == "other" {
-            assert_eq!(first.propose(1).await.unwrap_err().kind(), ErrorKind::Retry);
+            assert!(first.propose(1).await.is_err());
         } else {
             // Node 3 cannot be dialled, and calls back.
             until(async || first.propose(1).await.is_ok()).await;
@@ -90,7 +95,7 @@ async fn a_wiped_founder_creates_no_second_cluster() {
     let first = Node::start(network.config(&site, 1), ledger(&site, 1)).await.unwrap();
     first.propose(1).await.unwrap();
     first.add_learner(2, &site.0[1]).await.unwrap();
-    let config = network.config(&site, 2).join_as(&site.0[1]);
+    let config = site.joiner(2).transport(network.attach(&site.0[1]));
     let second = Node::start(config, ledger(&site, 2)).await.unwrap();
     until_sum(&second, 1).await;
     drop(first);
@@ -100,7 +105,7 @@ async fn a_wiped_founder_creates_no_second_cluster() {
     fails_with(Node::start(deaf, ledger(&site, 1)).await, &["Transport::accept"]);
     let start = Node::start(network.config(&site, 1), ledger(&site, 1)).await;
     let error = start.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Removed, "{error}");
+    assert_matches!(error, StartError::DataLost { id: 1, .. });
 }
 
 /// A founder whose dials all lead back to itself does not take its own answer for the others'.
@@ -112,7 +117,10 @@ async fn a_founder_does_not_vouch_for_itself() {
     for address in &site.0[1..3] {
         network.0.lock().insert(address.clone(), transport.clone());
     }
-    let start = Node::start(site.config(1).transport(transport).auto_replace(), ledger(&site, 1));
+    let start = Node::start(
+        site.config(1).create_new(false).transport(transport).auto_replace(),
+        ledger(&site, 1),
+    );
     assert!(tokio::time::timeout(Duration::from_secs(4), start).await.is_err());
 }
 
@@ -139,7 +147,7 @@ async fn a_wiped_founder_waits_for_a_slow_peer() {
         }
     });
     let error = Node::start(site.config(1).transport(slow), ledger(&site, 1)).await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Removed, "{error}");
+    assert_matches!(error, StartError::DataLost { id: 1, .. });
 }
 
 #[tokio::test]

@@ -6,11 +6,17 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod::{Node, StateMachine};
 
-use crate::site::{Site, fails_with, until, usual_snapshot};
+use crate::site::{Site, fails_with, until};
 
 /// Keeps its commands. Each `BUILD` counts as another program. Build 3 has a bug, and keeps none.
 #[derive(Serialize, Deserialize)]
 struct Journal<C, const BUILD: u8 = 0>(Vec<C>);
+
+impl<C, const BUILD: u8> Default for Journal<C, BUILD> {
+    fn default() -> Self {
+        Journal(Vec::new())
+    }
+}
 
 impl<C: Serialize + DeserializeOwned + Send + 'static, const BUILD: u8> StateMachine
     for Journal<C, BUILD>
@@ -23,8 +29,6 @@ impl<C: Serialize + DeserializeOwned + Send + 'static, const BUILD: u8> StateMac
             self.0.push(command);
         }
     }
-
-    usual_snapshot!();
 }
 
 #[derive(Serialize, Deserialize)]

@@ -1,15 +1,16 @@
 //! Types that change, or cannot be read back, on real nodes.
 
+use std::assert_matches;
 use std::marker::PhantomData;
 
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod::protocol::Raft;
-use synod::{BoxError, Config, Error, Node, StateMachine};
+use synod::{BoxError, Config, Error, Node, Refusal, StateMachine};
 
-use crate::on_disk::ONCE;
-use crate::site::{Site, fails_with, until, usual_snapshot};
+use crate::on_disk::once;
+use crate::site::{Site, fails_with, until};
 use crate::versions::{New, NewCommand, Old, OldCommand};
 
 #[tokio::test]
@@ -42,6 +43,7 @@ async fn a_command_is_refused_until_all_nodes_can_read_it() {
 }
 
 /// It can read neither its snapshots nor its replies.
+#[derive(Default, Serialize, Deserialize)]
 struct WriteOnly(u64);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -72,8 +74,8 @@ impl StateMachine for WriteOnly {
 async fn an_unreadable_snapshot_or_reply_loses_nothing() {
     let site = Site::with_founders(1);
     let node = Node::start(site.config(1), WriteOnly(0)).await.unwrap();
-    node.propose_once(ONCE, ()).await.unwrap();
-    assert!(matches!(node.propose_once(ONCE, ()).await, Err(Error::ReplyLost(_))));
+    node.propose_once(once(), ()).await.unwrap();
+    assert!(matches!(node.propose_once(once(), ()).await, Err(Error::ReplyLost { .. })));
     for _ in 0..2 {
         fails_with(node.snapshot().await, &["WriteOnly", "the log is kept", "not written yet"]);
     }
@@ -85,7 +87,7 @@ async fn an_unreadable_snapshot_or_reply_loses_nothing() {
 }
 
 /// It reads the snapshots of `Old`, but not its commands.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct OtherCommands(i64);
 
 impl StateMachine for OtherCommands {
@@ -93,8 +95,6 @@ impl StateMachine for OtherCommands {
     type Reply = ();
 
     fn apply(&mut self, (): ()) {}
-
-    usual_snapshot!();
 }
 
 #[tokio::test]
@@ -122,6 +122,12 @@ async fn the_start_reports_what_the_program_cannot_read() {
 #[derive(Serialize, Deserialize)]
 struct Sum<C>(i64, PhantomData<C>);
 
+impl<C> Default for Sum<C> {
+    fn default() -> Self {
+        Sum(0, PhantomData)
+    }
+}
+
 impl<C: Into<i64> + Serialize + DeserializeOwned + Send + 'static> StateMachine for Sum<C> {
     type Command = C;
     type Reply = i64;
@@ -130,8 +136,6 @@ impl<C: Into<i64> + Serialize + DeserializeOwned + Send + 'static> StateMachine 
         self.0 += command.into();
         self.0
     }
-
-    usual_snapshot!();
 }
 
 #[derive(Serialize, Deserialize)]
@@ -177,6 +181,31 @@ async fn a_false_is_not_dropped_where_the_default_is_true() {
     assert_eq!(old.propose(Amount { amount: 1 }).await, Ok(6));
 }
 
+/// The member that is down would ignore the `false`, and read `true` after its upgrade.
+#[tokio::test]
+async fn a_false_is_not_dropped_by_a_member_that_is_down() {
+    let site = Site::with_founders(3);
+    let old = site.start_each::<Raft, _>(|config| config, |_| Sum::<Amount>::default()).await;
+    for node in &old {
+        node.propose(Amount { amount: 5 }).await.unwrap();
+    }
+    drop(old);
+    let start = async |id| Node::start(site.config(id), Sum::<Signed>::default()).await.unwrap();
+    let (new, _second) = tokio::join!(start(1), start(2));
+    new.ready().await.unwrap();
+
+    let negative = || Signed { amount: 1, is_positive: false };
+    let refused = new.propose(negative()).await;
+    assert_matches!(refused, Err(Error::Refused(Refusal::MemberSilent { .. })));
+    fails_with(refused, &["`is_positive`"]);
+    // An empty field without a default is no risk.
+    assert_eq!(new.propose(Signed { amount: 0, is_positive: true }).await, Ok(15));
+
+    let third = start(3).await;
+    until(async || new.propose(negative()).await == Ok(14)).await;
+    assert_eq!(third.read(|sum| sum.0).await, Ok(14));
+}
+
 /// The counter example of release 0.2 wrote the directory, with the commands 1, 2 and 4. As `i64`
 /// they would be -1, 1 and 2.
 #[tokio::test]
@@ -193,14 +222,12 @@ async fn a_new_node_with_other_types_gets_no_log_of_release_0_2() {
     let segment =
         std::fs::File::options().write(true).open(directory(1).join("log-0000000000000001"));
     segment.unwrap().set_len(4_194_432).unwrap();
-    let config = |id| {
-        Config::new(id, directory(id), [(1, "127.0.0.1:7001")]).moved([(1, site.0[0].clone())])
-    };
-    let first = Node::start(config(1), Sum::<u32>(0, PhantomData)).await.unwrap();
+    let config = Config::new(1, directory(1), [(1, "127.0.0.1:7001")]).moved([(1, &site.0[0])]);
+    let first = Node::start(config, Sum::<u32>(0, PhantomData)).await.unwrap();
     first.snapshot().await.unwrap();
     first.add_learner(2, &site.0[1]).await.unwrap();
-    let second =
-        Node::start(config(2).join_as(&site.0[1]), Sum::<i64>(0, PhantomData)).await.unwrap();
+    let config = Config::join(directory(2), &site.0[1], [&site.0[0]]);
+    let second = Node::start(config, Sum::<i64>(0, PhantomData)).await.unwrap();
     until(async || second.read(|_| ()).await.is_ok()).await;
     assert_eq!((first.read(|it| it.0).await, second.read(|it| it.0).await), (Ok(7), Ok(7)));
 }

@@ -3,8 +3,6 @@
 use serde::{Deserialize, Serialize};
 use synod::StateMachine;
 
-use crate::site::usual_snapshot;
-
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Old(pub(crate) i64);
 
@@ -22,8 +20,6 @@ impl StateMachine for Old {
         self.0 += amount;
         self.0
     }
-
-    usual_snapshot!();
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -59,6 +55,4 @@ impl StateMachine for New {
         };
         self.0
     }
-
-    usual_snapshot!();
 }

@@ -29,7 +29,9 @@ async fn either_node_continues_alone() {
     assert_eq!(nodes[1].status().witness.unwrap().holder, Some(2));
 
     let restart = Node::start(with_witness(site.config(1)), site.ledger(1));
-    let ((), first) = tokio::try_join!(nodes[1].shutdown(), restart).unwrap();
+    let (stopped, first) = tokio::join!(nodes[1].shutdown(), restart);
+    stopped.unwrap();
+    let first = first.unwrap();
     until(async || first.read(|ledger| ledger.sum).await == Ok(5)).await;
 }
 

@@ -1,12 +1,12 @@
 //! A replicated key-value service on SQLite, with one port for clients and peers. `docs/library.md`
 //! explains it.
 
-use std::io::{self, BufRead, Read, Write};
+use std::io::{self, Read};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use rusqlite::{Connection, OptionalExtension};
-use synod::{BoxError, Commit, Config, DiskStateMachine, Node, Position, StateView, Transport};
+use synod::{Batch, BoxError, Config, DiskStateMachine, Key, Node, StateView, Transport};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -42,36 +42,22 @@ impl DiskStateMachine for Store {
     type Command = (String, String);
     type Reply = ();
 
-    fn applied_position(&self) -> Result<Position, BoxError> {
-        let Some(bytes) = get(&self.db, "position")? else { return Ok(Position::default()) };
-        Ok(Position::from_bytes(bytes[..].try_into()?))
+    fn has_data(&self) -> Result<bool, BoxError> {
+        Ok(self.db.prepare("SELECT 1 FROM kv")?.exists([])?)
     }
 
-    fn has_data(&self) -> Result<Option<bool>, BoxError> {
-        Ok(Some(self.db.prepare("SELECT 1 FROM kv")?.exists([])?))
+    fn record(&self, key: Key) -> Result<Option<Vec<u8>>, BoxError> {
+        get(&self.db, &key.to_string())
     }
 
-    fn apply_transaction(
-        &mut self,
-        _index: u64,
-        commands: Vec<Self::Command>,
-        finish: impl FnOnce(Vec<Self::Reply>) -> Result<Commit, BoxError>,
-    ) -> Result<(), BoxError> {
-        let transaction = self.db.transaction()?;
-        for (key, value) in &commands {
-            set(&transaction, &format!("data/{key}"), Some(value.as_bytes()))?;
+    fn apply_transaction(&mut self, batch: Batch<Self>) -> Result<(), BoxError> {
+        let db = self.db.transaction()?;
+        let records =
+            batch.run(|(key, value)| set(&db, &format!("data/{key}"), Some(value.as_bytes())))?;
+        for (key, record) in records {
+            set(&db, &key.to_string(), record.as_deref())?;
         }
-        // `finish` takes one reply for each command, and returns what to store with them.
-        let commit = finish(vec![(); commands.len()])?;
-        for (client, reply) in &commit.replies {
-            set(&transaction, &format!("reply/{client}"), reply.as_deref())?;
-        }
-        set(&transaction, "position", Some(&commit.position.to_bytes()))?;
-        Ok(transaction.commit()?)
-    }
-
-    fn stored_reply(&self, client: u64) -> Result<Option<Vec<u8>>, BoxError> {
-        get(&self.db, &format!("reply/{client}"))
+        Ok(db.commit()?)
     }
 
     fn sync_commits(&mut self) -> Result<(), BoxError> {
@@ -84,37 +70,22 @@ impl DiskStateMachine for Store {
         db.execute_batch("BEGIN")?;
         // SQLite fixes the moment of a read transaction at its first read.
         get(&db, "position")?;
-        Ok(Box::new(View(db)))
+        Ok(synod::view(move |out| {
+            let mut query = db.prepare("SELECT * FROM kv WHERE key != 'position' ORDER BY key")?;
+            let mut rows = query.query_map([], |row| <(String, Vec<u8>)>::try_from(row))?;
+            rows.try_for_each(|row| synod::write_row(out, &row?))
+        }))
     }
 
-    fn install_snapshot(&mut self, at: Position, view: &mut dyn Read) -> Result<(), BoxError> {
-        let transaction = self.db.transaction()?;
-        transaction.execute("DELETE FROM kv", [])?;
-        let mut view = io::BufReader::new(view);
-        while !view.fill_buf()?.is_empty() {
-            let mut length = [0; 8];
-            view.read_exact(&mut length)?;
-            let mut row = vec![0; u64::from_le_bytes(length).try_into()?];
-            view.read_exact(&mut row)?;
-            let (key, value): (String, Vec<u8>) = synod::decode(&row)?;
-            set(&transaction, &key, Some(&value))?;
+    fn install_snapshot(&mut self, position: &[u8], view: &mut dyn Read) -> Result<(), BoxError> {
+        let db = self.db.transaction()?;
+        db.execute("DELETE FROM kv", [])?;
+        for row in synod::rows(view) {
+            let (key, value): (String, Vec<u8>) = row?;
+            set(&db, &key, Some(&value))?;
         }
-        set(&transaction, "position", Some(&at.to_bytes()))?;
-        Ok(transaction.commit()?)
-    }
-}
-
-struct View(Connection);
-
-impl StateView for View {
-    fn write_to(&mut self, out: &mut dyn Write) -> Result<(), BoxError> {
-        let mut query = self.0.prepare("SELECT * FROM kv WHERE key != 'position' ORDER BY key")?;
-        for row in query.query_map([], |row| <(String, Vec<u8>)>::try_from(row))? {
-            let row = synod::encode(&row?);
-            out.write_all(&(row.len() as u64).to_le_bytes())?;
-            out.write_all(&row)?;
-        }
-        Ok(())
+        set(&db, "position", Some(position))?;
+        Ok(db.commit()?)
     }
 }
 
@@ -164,8 +135,9 @@ impl Service {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), BoxError> {
-    const USAGE: &str = "usage: kv_service ID DIRECTORY ADDRESS...";
-    let mut arguments = std::env::args().skip(1);
+    const USAGE: &str = "usage: kv_service [--create] ID DIRECTORY ADDRESS...";
+    let mut arguments = std::env::args().skip(1).peekable();
+    let creates = arguments.next_if_eq("--create").is_some();
     let id: u64 = arguments.next().ok_or(USAGE)?.parse()?;
     let directory = PathBuf::from(arguments.next().ok_or(USAGE)?);
     let founders: Vec<(u64, String)> = (1..).zip(arguments).collect();
@@ -182,7 +154,7 @@ async fn main() -> Result<(), BoxError> {
     let run = async {
         std::fs::create_dir_all(&directory)?;
         let store = Store::open(directory.join("kv.sqlite"))?;
-        let config = Config::new(id, directory.join("log"), founders);
+        let config = Config::new(id, directory.join("log"), founders).create_new(creates);
         let config = config.transport(service.transport.clone()).auto_replace();
         let node = Node::start(config, store).await?;
         Ok(service.node.get_or_init(|| node).stopped().await?)

@@ -3,9 +3,9 @@
 //!
 //! ```sh
 //! export PEER_TOKEN=secret
-//! for id in 1 2 3; do
-//!   cargo run --bin two_groups -- $id data/$id 127.0.0.1:8001 127.0.0.1:8002 127.0.0.1:8003 &
-//! done
+//! founders="127.0.0.1:8001 127.0.0.1:8002 127.0.0.1:8003"
+//! cargo run --bin two_groups -- --create 1 data/1 $founders &
+//! for id in 2 3; do cargo run --bin two_groups -- $id data/$id $founders & done
 //! curl -X POST 127.0.0.1:8001/orders
 //! curl 127.0.0.1:8002/orders 127.0.0.1:8003/visits
 //! ```
@@ -23,13 +23,15 @@ use hyper::service::service_fn;
 use hyper::upgrade::Upgraded;
 use hyper::{Method, Request, Response, StatusCode, client, server};
 use hyper_util::rt::TokioIo;
-use synod::{BoxError, Config, ErrorKind, Node, StateMachine, Transport};
+use synod::{BoxError, Config, Error, Node, StateMachine, Transport};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-const USAGE: &str = "usage: PEER_TOKEN=SECRET two_groups ID DIRECTORY ADDRESS...";
+const USAGE: &str = "usage: PEER_TOKEN=SECRET two_groups [--create] ID DIRECTORY ADDRESS...";
 const GROUPS: [&str; 2] = ["orders", "visits"];
 
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+#[serde(transparent)]
 struct Counter(u64);
 
 impl StateMachine for Counter {
@@ -39,15 +41,6 @@ impl StateMachine for Counter {
     fn apply(&mut self, (): ()) -> u64 {
         self.0 += 1;
         self.0
-    }
-
-    fn snapshot(&self) -> Vec<u8> {
-        synod::encode(&self.0)
-    }
-
-    fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
-        self.0 = synod::decode(snapshot)?;
-        Ok(())
     }
 }
 
@@ -124,7 +117,7 @@ impl Service {
         };
         match outcome {
             Ok(value) => respond(StatusCode::OK, value),
-            Err(error) if error.kind() == ErrorKind::Retry && !error.may_have_applied() => {
+            Err(error @ (Error::Unavailable | Error::Busy | Error::Stopped(_))) => {
                 respond(StatusCode::SERVICE_UNAVAILABLE, error)
             }
             Err(error) => respond(StatusCode::INTERNAL_SERVER_ERROR, error),
@@ -162,7 +155,8 @@ impl Service {
 async fn main() -> Result<(), BoxError> {
     let token = std::env::var("PEER_TOKEN").map_err(|_| USAGE)?;
     let token = HeaderValue::from_str(&format!("Bearer {token}"))?;
-    let mut arguments = std::env::args().skip(1);
+    let mut arguments = std::env::args().skip(1).peekable();
+    let creates = arguments.next_if_eq("--create").is_some();
     let id: u64 = arguments.next().ok_or(USAGE)?.parse()?;
     let directory = PathBuf::from(arguments.next().ok_or(USAGE)?);
     let founders: BTreeMap<u64, String> = (1..).zip(arguments).collect();
@@ -178,7 +172,7 @@ async fn main() -> Result<(), BoxError> {
     let mut tasks = JoinSet::new();
     tasks.spawn(service.clone().accept(listener));
     for name in GROUPS {
-        let config = Config::new(id, directory.join(name), founders.clone());
+        let config = Config::new(id, directory.join(name), founders.clone()).create_new(creates);
         tasks.spawn(service.clone().run_group(name, config));
     }
     tasks.join_next().await.expect("tasks were spawned")?

@@ -4,7 +4,7 @@
 #![allow(dead_code, reason = "the check is that this code compiles")]
 
 use serde::{Deserialize, Serialize};
-use synod::{BoxError, Config, ErrorKind, Node, RequestId, StateMachine};
+use synod::{BoxError, Config, Error, Node, RequestId, StateMachine};
 
 #[derive(Default, Serialize, Deserialize)]
 struct Counter {
@@ -19,29 +19,20 @@ impl StateMachine for Counter {
         self.value = self.value.saturating_add(amount);
         self.value
     }
-
-    fn snapshot(&self) -> Vec<u8> {
-        synod::encode(self)
-    }
-
-    fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
-        *self = synod::decode(snapshot)?;
-        Ok(())
-    }
 }
 
-async fn count() -> Result<u64, synod::Error> {
+async fn count(is_new_cluster: bool) -> Result<u64, BoxError> {
     let founders = [(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")];
     let config = Config::new(1, "data", founders).tls("node.pem", "node.key", "ca.pem");
-    let node = Node::start(config, Counter::default()).await?;
+    let node = Node::start(config.create_new(is_new_cluster), Counter::default()).await?;
     node.propose(5).await?;
-    node.read(|counter| counter.value).await
+    Ok(node.read(|counter| counter.value).await?)
 }
 
-async fn add_once(node: &Node<Counter>, client: u64, sequence: u64) -> Result<u64, synod::Error> {
+async fn add_once(node: &Node<Counter>, id: RequestId) -> Result<u64, Error> {
     loop {
-        match node.propose_once(RequestId { client, sequence }, 5).await {
-            Err(error) if error.kind() == ErrorKind::Retry && node.status().stopped.is_none() => {
+        match node.propose_once(id, 5).await {
+            Err(Error::InDoubt { stop: None }) => {
                 tokio::time::sleep(std::time::Duration::from_millis(100)).await;
             }
             outcome => return outcome,
@@ -49,7 +40,16 @@ async fn add_once(node: &Node<Counter>, client: u64, sequence: u64) -> Result<u6
     }
 }
 
-async fn join() -> Result<Node<Counter>, synod::Error> {
+async fn announce(node: &Node<Counter>) -> Result<(), BoxError> {
+    let task = async |_term| {
+        node.wait_for(|counter| (counter.value >= 100).then_some(())).await?;
+        println!("the counter has reached 100");
+        Ok(())
+    };
+    node.while_leader(task).await
+}
+
+async fn join() -> Result<Node<Counter>, synod::StartError> {
     let config = Config::join("data", "10.0.0.4:7001", ["10.0.0.2:7001"]);
     Node::start(config.tls("node.pem", "node.key", "ca.pem"), Counter::default()).await
 }

@@ -22,15 +22,20 @@ impl Cluster {
         let addresses = ports.map(|port| port.local_addr().unwrap().to_string());
         let directory = tempfile::tempdir().unwrap();
         let mut cluster = Cluster { program, directory, addresses, processes: Default::default() };
-        for id in 1..=3 {
-            cluster.restart(id, &id.to_string());
-        }
+        cluster.start(&["--create"], 1, "1");
+        cluster.start(&[], 2, "2");
+        cluster.start(&[], 3, "3");
         cluster
     }
 
     fn restart(&mut self, id: usize, disk: &str) {
         self.kill(id);
+        self.start(&[], id, disk);
+    }
+
+    fn start(&mut self, flags: &[&str], id: usize, disk: &str) {
         let mut command = Command::new(self.program);
+        command.args(flags);
         command.arg(id.to_string()).arg(self.directory.path().join(disk)).args(&self.addresses);
         self.processes[id - 1] = Some(command.env("PEER_TOKEN", "secret").spawn().unwrap());
     }
