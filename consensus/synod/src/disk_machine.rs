@@ -123,11 +123,11 @@ use crate::{BoxError, StateView};
 /// impl DiskStateMachine for Database {
 ///     type Command = ();
 ///     type Reply = ();
-///     fn record(&self, _: Key) -> Result<Option<Vec<u8>>, BoxError> { todo!() }
-///     fn apply_transaction(&mut self, _: Batch<Self>) -> Result<(), BoxError> { todo!() }
-///     fn sync_commits(&mut self) -> Result<(), BoxError> { todo!() }
-///     fn state_view(&mut self) -> Result<Box<dyn StateView>, BoxError> { todo!() }
-///     fn install_snapshot(&mut self, _: &[u8], _: &mut dyn std::io::Read) -> Result<(), BoxError> { todo!() }
+///     fn record(&self, _: Key) -> Result<Option<Vec<u8>>, BoxError> { Err("no files".into()) }
+///     fn apply_transaction(&mut self, _: Batch<Self>) -> Result<(), BoxError> { Err("no files".into()) }
+///     fn sync_commits(&mut self) -> Result<(), BoxError> { Err("no files".into()) }
+///     fn state_view(&mut self) -> Result<Box<dyn StateView>, BoxError> { Err("no files".into()) }
+///     fn install_snapshot(&mut self, _: &[u8], _: &mut dyn std::io::Read) -> Result<(), BoxError> { Err("no files".into()) }
 /// }
 /// ```
 pub trait DiskStateMachine: Sized + Send + 'static {
