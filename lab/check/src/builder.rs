@@ -441,7 +441,10 @@ fn warn_of_duplicate_ids(history: &mut History) {
 /// know that.
 fn warn_of_repeated_values(history: &mut History) {
     let hasher = foldhash::fast::FixedState::default();
-    let mut written: HashTable<(Key, Value)> = HashTable::new();
+    let writes = history.operations.iter().filter(|operation| operation.value_written().is_some());
+    // With unique values, each write has one of its own.
+    let distinct = writes.count().min(history.values.len());
+    let mut written: HashTable<(Key, Value)> = HashTable::with_capacity(distinct);
     for operation in &history.operations {
         let Some(value) = operation.value_written() else { continue };
         // Every delete writes nil, so the test's author cannot make those values unique.

@@ -79,7 +79,7 @@ pub struct Table {
 struct Inner {
     /// Each datum, at the index of its ID.
     data: Vec<Datum>,
-    /// The IDs of all data, each stored under the hash of its datum. A map from datum to ID would
+    /// The IDs of the data outside `small_integers`, each stored under the hash of its datum. A map from datum to ID would
     /// need a second copy of every text.
     index: HashTable<u32>,
     /// A shortcut that saves hashing for small integers, as most values of large histories are.
@@ -92,16 +92,17 @@ struct Inner {
 
 impl Table {
     /// The ID of `datum`. A new datum gets the next unused ID.
+    #[inline]
     pub fn intern(&mut self, datum: Datum) -> u32 {
-        if let Some(id) = self.find(&datum) {
-            return id;
-        }
+        self.find(&datum).unwrap_or_else(|| self.add(datum))
+    }
+
+    fn add(&mut self, datum: Datum) -> u32 {
         // Clones of a table share its data. This copies the data first if a clone exists, so that
         // the clone does not change.
         let inner = Arc::make_mut(&mut self.inner);
         let id = u32::try_from(inner.data.len())
             .expect("fewer than 2^32 distinct data: inputs are bounded below that");
-        let hash = inner.hasher.hash_one(&datum);
         // The shortcut grows only in proportion to the table, or one large integer would allocate
         // gigabytes. With 4 slots for each datum, it also covers integers with gaps between them,
         // and the 64 lets an empty table cover 0 to 255. Neither constant affects the IDs.
@@ -113,14 +114,16 @@ impl Table {
                 inner.small_integers.resize(slot + 1, 0);
             }
             inner.small_integers[slot] = id + 1;
+        } else {
+            let rehash = |&id: &u32| inner.hasher.hash_one(&inner.data[id as usize]);
+            inner.index.insert_unique(inner.hasher.hash_one(&datum), id, rehash);
         }
         inner.data.push(datum);
-        let rehash = |&id: &u32| inner.hasher.hash_one(&inner.data[id as usize]);
-        inner.index.insert_unique(hash, id, rehash);
         id
     }
 
     /// The ID of `datum`; `None` if it was never interned.
+    #[inline]
     pub fn find(&self, datum: &Datum) -> Option<u32> {
         let Inner { data, index, small_integers, hasher } = &*self.inner;
         if let Some(slot) = integer_slot(datum)

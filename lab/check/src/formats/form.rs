@@ -87,14 +87,23 @@ impl Malformed {
 
 impl<'a> Form<'a> {
     /// The value of a map's first key with this name. `None` if this is not a map.
+    ///
+    /// An importer looks up some twenty names in each operation. Inlined, each comparison with a
+    /// constant name takes a few instructions instead of a call.
+    #[inline(always)]
     pub(crate) fn get(&self, name: &str) -> Option<&Form<'a>> {
-        let (_, value) = self.map()?.iter().find(|(key, _)| key.name() == Some(name))?;
-        Some(value)
+        for (key, value) in self.map()? {
+            if key.name() == Some(name) {
+                return Some(value);
+            }
+        }
+        None
     }
 
     /// Like [`Form::get`], but a value of nil counts as missing.
+    #[inline(always)]
     pub(crate) fn get_some(&self, name: &str) -> Option<&Form<'a>> {
-        self.get(name).filter(|form| form.kind != Kind::Nil)
+        self.get(name).filter(|form| !matches!(form.kind, Kind::Nil))
     }
 
     /// The text of a keyword, a symbol or a string, so that `:read` and `"read"` are the same.
@@ -221,7 +230,18 @@ impl<'a> Parser<'a> {
     }
 
     /// Skips space and, in EDN, commas, comments and the forms that `#_` discards.
+    #[inline(always)]
     fn skip_space(&mut self, depth: u32) -> Result<(), Malformed> {
+        // Programs write one space at most.
+        self.eat(b' ');
+        match self.peek() {
+            Some(b'"' | b'0'..=b':' | b'A'..=b'~') => Ok(()),
+            Some(b',') if self.is_json() => Ok(()),
+            _ => self.skip_any_space(depth),
+        }
+    }
+
+    fn skip_any_space(&mut self, depth: u32) -> Result<(), Malformed> {
         while let Some(byte) = self.peek() {
             match (byte, self.notation) {
                 // 0x0c is a form feed.
@@ -245,6 +265,27 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
+    /// The form inside a collection that begins at the next byte. Most are short integers or
+    /// strings without escapes, which are parsed here without a call.
+    #[inline(always)]
+    fn member(&mut self, depth: u32) -> Result<Form<'a>, Malformed> {
+        let start = self.at;
+        if depth <= DEPTH_MAX && self.form_count < FORMS_MAX {
+            let kind = if self.eat(b'"') {
+                let text = self.unescaped_run();
+                self.eat(b'"').then_some(Kind::Text(Cow::Borrowed(text)))
+            } else {
+                self.short_integer().map(Kind::Int)
+            };
+            if let Some(kind) = kind {
+                self.form_count += 1;
+                return Ok(Form { at: start as u32, kind });
+            }
+            self.at = start;
+        }
+        self.form(depth)
+    }
+
     /// Any form, after optional space.
     fn form(&mut self, depth: u32) -> Result<Form<'a>, Malformed> {
         // All recursion passes through here, so no input can overflow the stack.
@@ -262,7 +303,6 @@ impl<'a> Parser<'a> {
             Some(b'{') => self.map(depth)?,
             Some(b'[') => self.sequence(b']', depth)?,
             Some(b'"') => Kind::Text(self.string()?),
-            Some(b'0'..=b'9') if let Some(number) = self.short_integer() => Kind::Int(number),
             Some(b'(') if !self.is_json() => self.sequence(b')', depth)?,
             Some(b'#') if !self.is_json() => return self.set_or_tagged(depth),
             Some(b'\\') if !self.is_json() => self.character(),
@@ -340,7 +380,7 @@ impl<'a> Parser<'a> {
                     break;
                 }
             }
-            let member = self.form(depth + 1)?;
+            let member = self.member(depth + 1)?;
             self.members.push(member);
         }
         Ok(Kind::Seq(self.members.drain(first..).collect()))
@@ -370,7 +410,7 @@ impl<'a> Parser<'a> {
             if self.is_json() && self.peek() != Some(b'"') {
                 return Err(self.expected("a name in quotes"));
             }
-            let key = self.form(depth + 1)?;
+            let key = self.member(depth + 1)?;
             self.skip_space(depth)?;
             if self.is_json() {
                 self.require(b':', "':'")?;
@@ -380,7 +420,7 @@ impl<'a> Parser<'a> {
             if self.peek() == Some(b'}') {
                 return Err(self.expected("a value for the key before"));
             }
-            let value = self.form(depth + 1)?;
+            let value = self.member(depth + 1)?;
             entries.push((key, value));
         }
         Ok(Kind::Map(entries))
@@ -403,12 +443,13 @@ impl<'a> Parser<'a> {
     }
 
     /// The part of a string up to the next quote or backslash.
+    #[inline(always)]
     fn unescaped_run(&mut self) -> &'a str {
-        let start = self.at;
-        while self.peek().is_some_and(|byte| byte != b'"' && byte != b'\\') {
-            self.at += 1;
-        }
-        &self.text[start..self.at]
+        let rest = &self.text[self.at..];
+        let length = rest.bytes().position(|byte| byte == b'"' || byte == b'\\');
+        let run = &rest[..length.unwrap_or(rest.len())];
+        self.at += run.len();
+        run
     }
 
     /// The part of an escape after its backslash.
@@ -458,16 +499,16 @@ impl<'a> Parser<'a> {
 
     /// A fast path for the most common form in a history: a few digits before a usual delimiter.
     /// For anything else it returns `None` without moving, and `atom` parses the number.
+    #[inline(always)]
     fn short_integer(&mut self) -> Option<i64> {
-        let rest = &self.text.as_bytes()[self.at..];
-        let length = rest.iter().take(SAFE_DIGITS).take_while(|byte| byte.is_ascii_digit()).count();
+        let (number, rest) = leading_integer(&self.text.as_bytes()[self.at..])?;
         // The number must end after these digits. That leaves `1.5` to `atom`, and also a number
-        // with more than `SAFE_DIGITS` digits, which could overflow the sum below.
-        if !matches!(rest.get(length), Some(b',' | b' ' | b']' | b'}' | b'\n')) {
+        // with more than `SAFE_DIGITS` digits.
+        if !matches!(rest.first(), Some(b',' | b' ' | b']' | b'}' | b'\n')) {
             return None;
         }
-        self.at += length;
-        Some(rest[..length].iter().fold(0, |number, digit| number * 10 + i64::from(digit - b'0')))
+        self.at = self.text.len() - rest.len();
+        Some(number)
     }
 
     /// A form without brackets or quotes: a constant, a number, a keyword or a symbol.
@@ -511,6 +552,20 @@ impl<'a> Parser<'a> {
             self.at += 1;
         }
     }
+}
+
+/// The number that the first digits spell, up to [`SAFE_DIGITS`] of them, and the bytes after those.
+/// `None` if there is no digit.
+#[inline(always)]
+pub(super) fn leading_integer(bytes: &[u8]) -> Option<(i64, &[u8])> {
+    let (mut number, mut length) = (0, 0);
+    while length < SAFE_DIGITS
+        && let Some(digit @ b'0'..=b'9') = bytes.get(length)
+    {
+        number = number * 10 + i64::from(digit - b'0');
+        length += 1;
+    }
+    (length > 0).then(|| (number, &bytes[length..]))
 }
 
 /// Whether an atom starts like a number. The rest is not checked, because `number` keeps anything

@@ -20,8 +20,8 @@ use super::skipped;
 use super::split::{Piece, Splitter};
 
 /// A batch is full when its text is this long. Larger batches need fewer handovers between threads,
-/// and more memory for their forms.
-const BATCH_BYTES: usize = 256 << 10;
+/// but their forms no longer fit into the processor's cache.
+const BATCH_BYTES: usize = 64 << 10;
 
 /// More workers than this would only wait for their turn.
 const WORKERS_MAX: usize = 4;

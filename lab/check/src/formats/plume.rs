@@ -12,6 +12,7 @@ use std::io::{BufRead, Read};
 use hashbrown::HashMap;
 
 use super::error::{ImportError, Place};
+use super::form::leading_integer;
 use super::options::{OPERATIONS_MAX, Options};
 use super::sessions::{Sessions, Transaction, Verb};
 use crate::history::{Datum, History};
@@ -72,6 +73,51 @@ fn parse_access(line: &str) -> Option<(Verb, [i64; 4])> {
     Some((verb, numbers))
 }
 
+/// A fast path for an access as programs write it: no spaces or signs, and then the end of the line.
+/// It returns the access and the length of the line, or `None` for anything else.
+fn parse_plain_line(bytes: &[u8]) -> Option<((Verb, [i64; 4]), usize)> {
+    let (verb, mut rest) = match bytes {
+        [b'r', b'(', rest @ ..] => (Verb::Read, rest),
+        [b'w', b'(', rest @ ..] => (Verb::Write, rest),
+        _ => return None,
+    };
+    let mut numbers = [0; 4];
+    for (number, separator) in numbers.iter_mut().zip(b",,,)") {
+        (*number, rest) = leading_integer(rest)?;
+        rest = rest.strip_prefix(&[*separator])?;
+    }
+    let rest = rest.strip_prefix(b"\n")?;
+    Some(((verb, numbers), bytes.len() - rest.len()))
+}
+
+/// The next access, or `None` at the end of the input. `line` is the number of the last line that
+/// was read.
+fn next_access(
+    input: &mut impl BufRead,
+    line: &mut u32,
+) -> Result<Option<(Verb, [i64; 4])>, ImportError> {
+    loop {
+        *line = line.saturating_add(1);
+        let place = Place::start_of(*line);
+        let unreadable = |error| ImportError::unreadable(NAME, place, &error);
+        if let Some((access, length)) = parse_plain_line(input.fill_buf().map_err(unreadable)?) {
+            input.consume(length);
+            return Ok(Some(access));
+        }
+        let mut bytes = Vec::new();
+        let mut limited = Read::by_ref(input).take(LONGEST_LINE);
+        if limited.read_until(b'\n', &mut bytes).map_err(unreadable)? == 0 {
+            return Ok(None);
+        }
+        // A comment may be in any encoding. An access is ASCII, so invalid bytes fail to parse.
+        let text = String::from_utf8_lossy(&bytes);
+        if !is_blank_or_comment(text.trim()) {
+            let access = parse_access(text.trim());
+            return access.map(Some).ok_or_else(|| ImportError::new(NAME, place, EXPECTED));
+        }
+    }
+}
+
 /// Reads the whole input as one history.
 pub(super) fn read(
     mut input: impl BufRead,
@@ -83,24 +129,11 @@ pub(super) fn read(
     let mut transactions: Vec<(i64, Transaction)> = Vec::new();
     // The position in `transactions`, by session and transaction number.
     let mut positions: HashMap<(i64, i64), usize, foldhash::fast::FixedState> = HashMap::default();
-    let mut bytes = Vec::new();
-    for line in 1.. {
-        let place = Place::start_of(line);
-        bytes.clear();
-        match Read::by_ref(&mut input).take(LONGEST_LINE).read_until(b'\n', &mut bytes) {
-            Ok(0) => break,
-            Ok(_) => {}
-            Err(error) => return Err(ImportError::unreadable(NAME, place, &error)),
-        }
-        // A comment may be in any encoding. An access is ASCII, so invalid bytes fail to parse.
-        let text = String::from_utf8_lossy(&bytes);
-        if is_blank_or_comment(text.trim()) {
-            continue;
-        }
-        let Some((verb, [key, value, session, number])) = parse_access(text.trim()) else {
-            return Err(ImportError::new(NAME, place, EXPECTED));
-        };
-
+    let mut line = 0;
+    let mut next = next_access(&mut input, &mut line)?;
+    // Consecutive accesses of one transaction, which are then stored with one allocation.
+    let mut run = Vec::new();
+    while let Some((_, [.., session, number])) = next {
         // Find the transaction of this access, or start one at the end of `transactions`. Nothing
         // shows which aborted accesses belong together, so each starts a transaction of its own.
         let is_committed = number != ABORTED;
@@ -114,12 +147,22 @@ pub(super) fn read(
         if is_new_transaction {
             // Each transaction becomes one operation of the history.
             if transactions.len() == OPERATIONS_MAX {
-                return Err(ImportError::too_many_operations(NAME, place));
+                return Err(ImportError::too_many_operations(NAME, Place::start_of(line)));
             }
             transactions.push((session, Transaction { accesses: Vec::new(), is_committed, line }));
         }
+        while let Some((verb, [key, value, owner @ ..])) = next
+            && owner == [session, number]
+            && (is_committed || run.is_empty())
+        {
+            run.push(sessions.access(verb, Datum::Int(key), Datum::Int(value)));
+            next = next_access(&mut input, &mut line)?;
+        }
         let (_, transaction) = &mut transactions[position];
-        transaction.accesses.push(sessions.access(verb, Datum::Int(key), Datum::Int(value)));
+        if is_new_transaction {
+            transaction.accesses.reserve_exact(run.len());
+        }
+        transaction.accesses.append(&mut run);
     }
     // Only at the end of the input is each transaction known to be complete. They are added in the
     // order of their first lines, which becomes their order in each session.

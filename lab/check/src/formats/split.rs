@@ -179,8 +179,8 @@ impl<R: BufRead> Splitter<R> {
     }
 }
 
-/// For each byte, whether it needs a closer look outside of strings and comments: it may open or
-/// close a bracket, begin a string, a comment or an EDN character, or end a line. All other bytes
+/// For each byte, whether it needs a closer look, unless it follows a backslash: it may open or
+/// close a bracket, begin or end a string, a comment or an EDN character, or end a line. All other bytes
 /// are *plain*, and only move the column.
 const IS_SIGNIFICANT: [bool; 256] = {
     let significant = b"{}[]()\";\\\n";
@@ -227,22 +227,20 @@ impl Scanner {
     /// Scans the next bytes of the input, and returns how many of them belong to the piece.
     #[inline]
     fn scan(&mut self, bytes: &[u8]) -> usize {
-        let is_plain = |byte: u8| !IS_SIGNIFICANT[byte as usize];
         let mut used = 0;
-        while let Some(&byte) = bytes.get(used) {
+        while !self.is_done {
             // Most bytes are plain, so runs of them are skipped without the state machine.
-            if self.context == Context::Data && is_plain(byte) {
-                let run = bytes[used..].iter().take_while(|byte| is_plain(**byte)).count();
+            if !matches!(self.context, Context::Escape | Context::Character) {
+                let rest = &bytes[used..];
+                let significant = rest.iter().position(|&byte| IS_SIGNIFICANT[byte as usize]);
+                let run = significant.unwrap_or(rest.len());
                 used += run;
                 self.place.column = self.place.column.saturating_add(run as u32);
-                continue;
             }
+            let Some(&byte) = bytes.get(used) else { break };
             used += 1;
             self.place.advance(byte);
             self.step(byte);
-            if self.is_done {
-                break;
-            }
         }
         used
     }
