@@ -45,7 +45,8 @@ pub struct Args {
     /// Print one JSON object for each history
     #[arg(long)]
     json: bool,
-    /// Exit with 1 unless every history has this level or guarantee (3 if that is unknown)
+    /// Exit with 1 unless every history has this level or guarantee (3 if that is unknown).
+    /// In a long history, other levels are then not checked
     /// [default: any level]
     #[arg(long, value_name = "LEVEL", value_parser = parse_requirement)]
     require: Option<Bracket>,
@@ -385,8 +386,8 @@ impl Batch<'_> {
     fn judge(&mut self, history: &History) -> anyhow::Result<()> {
         let terminal = Terminal::new(&history.name);
         let budget = budget(self.args, &terminal);
-        let guarantee = self.args.require.as_ref().and_then(Bracket::own_guarantee);
-        let wanted = guarantee.map_or(Wanted::All, Wanted::AllAnd);
+        let required = self.args.require.as_ref().map(Bracket::properties);
+        let wanted = required.as_deref().map_or(Wanted::All, Wanted::Required);
         let checked = Checked { history, report: synod_check::check(history, wanted, &budget) };
         progress::clear();
         let mut required = None;

@@ -105,6 +105,14 @@ impl Bracket {
         Property::by_name(&self.name).filter(|property| !property.is_level())
     }
 
+    /// The properties that decide the model, to be [required](crate::Wanted::Required).
+    pub fn properties(&self) -> Vec<Property> {
+        let mut properties = [&[self.stronger], &self.weaker[..]].concat();
+        properties.extend(self.own_guarantee());
+        properties.dedup();
+        properties
+    }
+
     /// Whether the model holds (`None` if unknown), and the property whose verdict shows that.
     /// If the result is unknown, that property is `stronger`, which was not shown to hold.
     pub fn decided(&self, report: &Report) -> (Option<bool>, Property) {

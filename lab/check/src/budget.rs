@@ -38,8 +38,13 @@ impl Watcher for Nobody {}
 pub enum Limit {
     /// A search took more than [`Budget::steps_max`] steps.
     Steps,
-    /// A check needed more memory than [`Budget::memory_max`] or a fixed bound of its own.
+    /// A check needed more memory than [`Budget::memory_max`].
     Memory,
+    /// More operations were open at once than the search can track, which is 1,024. An operation of
+    /// unknown outcome stays open. Plain registers have no such limit.
+    OpenOperations,
+    /// Other properties were [required](crate::Wanted::Required), so this one got few steps or none.
+    NotRequired,
     /// The [`Budget::deadline`] passed.
     Time,
     /// [`Watcher::cancelled`] asked the check to stop.
@@ -59,6 +64,8 @@ impl Limit {
         match self {
             Limit::Steps => "steps",
             Limit::Memory => "memory",
+            Limit::OpenOperations => "open-operations",
+            Limit::NotRequired => "not-required",
             Limit::Time => "time",
             Limit::Cancelled => "cancelled",
             Limit::NoSharedClock => "no-shared-clock",

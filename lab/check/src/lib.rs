@@ -91,6 +91,7 @@ mod reads_from;
 mod registers;
 mod sequential;
 mod transactions;
+mod vector_clock;
 mod watch;
 
 // Explanations, and the entry points.

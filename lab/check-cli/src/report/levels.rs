@@ -150,6 +150,10 @@ pub(super) fn why_unknown(history: &History, level: Property, exhausted: &Exhaus
         }
         Limit::Steps => format!("the search reached its limit of steps: {progress}"),
         Limit::Memory => format!("the search reached its limit of memory: {progress}"),
+        Limit::OpenOperations => {
+            "more than 1,024 operations were in progress or had timed out".to_owned()
+        }
+        Limit::NotRequired => "not required; run without --require to check it".to_owned(),
         Limit::Time => format!("the search reached its limit of time: {progress}"),
         Limit::Unsupported if progress.contains("is not a read, write") => {
             format!("not checked for these operations (model: {})", history.model.name())

@@ -59,7 +59,7 @@ pub(crate) fn judge(history: &History, level: Property, budget: &Budget<'_>) -> 
             linearizable::check(&all_concurrent(history), &search_budget(history, budget))
         }
         Property::Serializable => {
-            unknown(Limit::Steps, "too many transfers to order without real time")
+            unknown(Limit::Unsupported, "too many transfers to order without real time")
         }
         // These levels may still be decided by implication from the verdict on another level.
         _ => unknown(Limit::Unsupported, "transfers do not say what they read"),

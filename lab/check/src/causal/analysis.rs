@@ -45,7 +45,13 @@ impl<'a> Analysis<'a> {
     }
 
     /// Prepares a saturation of this history. It allocates clocks of its own, so reuse it.
-    pub(crate) fn saturation(&self, budget: &Budget) -> Result<Saturation<'_>, Exhausted> {
-        Saturation::new(self.reads_from, &self.readers, &self.key_writes, budget)
+    pub(crate) fn saturation(&self) -> Saturation<'_> {
+        Saturation::new(self.reads_from, &self.readers, &self.key_writes)
+    }
+
+    /// A budget without the memory that the clocks of the causal order take.
+    pub(crate) fn remaining<'b>(&self, budget: &Budget<'b>) -> Budget<'b> {
+        let used = self.causal.as_ref().map_or(0, |(clocks, _)| clocks.store.bytes());
+        Budget { memory_max: budget.memory_max.saturating_sub(used), ..*budget }
     }
 }

@@ -22,7 +22,7 @@
 //!
 //! Each of these modules has its patterns and their cost:
 //! - `patterns`: CC and CCv
-//! - `memory`: CM and PRAM, by means of [`saturate`]
+//! - `memory`: CM and PRAM, by means of `one_session` and [`saturate`]
 //! - `session`: the four session guarantees, such as read your writes
 //!
 //! They build on [`clocks`] and [`order`]. `unfold` finds the operations behind a derived edge.
@@ -35,6 +35,7 @@ mod analysis;
 mod extra;
 mod indexes;
 mod memory;
+mod one_session;
 mod patterns;
 mod session;
 pub(crate) mod shrink;
@@ -158,8 +159,15 @@ fn check_reads_from(
         Ok(analysis) => analysis,
         Err(exhausted) => return all_unknown(levels, &exhausted),
     };
-    let mut verdicts = Vec::new();
+    let mut verdicts: Vec<(Property, Verdict, String)> = Vec::new();
     for &level in levels {
+        let implies_level = |(stronger, verdict, _): &(Property, Verdict, String)| {
+            stronger.implies(level) && verdict.decided() == Some(true)
+        };
+        if verdicts.iter().any(implies_level) {
+            verdicts.push((level, Verdict::holds(), algorithm(level).to_string()));
+            continue;
+        }
         budget.watcher.progress(level.name(), verdicts.len() as u64, levels.len() as u64);
         let verdict = match analysis.find(level, budget) {
             Err(exhausted) => Verdict::Unknown(exhausted),

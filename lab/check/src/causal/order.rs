@@ -10,12 +10,12 @@
 //!
 //! A closure is never stored as a relation, but as vector [`clocks`](super::clocks). Clocks are
 //! filled in topological order. Sorting takes linear time, and the clocks take `O(k)` for each edge
-//! in a history of k sessions.
+//! in a history with k sessions at a time.
 
 pub(crate) use crate::causal::extra::{Derived, Extra};
 pub(crate) use crate::causal::indexes::{Group, KeyWrites, Readers};
 
-use crate::budget::Budget;
+use crate::budget::{Budget, Limit, STEPS_BETWEEN_LOOKS};
 use crate::causal::clocks::Clocks;
 use crate::reads_from::{Op, ReadsFrom};
 use crate::verdict::Exhausted;
@@ -142,14 +142,23 @@ pub(crate) fn causal_clocks(
     readers: &Readers,
     budget: &Budget,
 ) -> Result<CausalOrder, Exhausted> {
-    let mut clocks = Clocks::zero(reads_from, budget)?;
+    let mut clocks = Clocks::zero(reads_from);
     let mut order = Vec::with_capacity(reads_from.len());
     let no_edges = Extra::new(reads_from.len());
     if topological(reads_from, readers, &no_edges, View::Everything, &mut order).is_none() {
         return Ok(Err(order));
     }
     // In this order the clocks of an operation's predecessors are final, so one pass suffices.
-    for &op in &order {
+    for (done, &op) in order.iter().enumerate() {
+        if (done as u64).is_multiple_of(STEPS_BETWEEN_LOOKS)
+            && clocks.store.bytes() > budget.memory_max
+        {
+            let (operations, sessions) = (reads_from.len(), reads_from.sessions());
+            let progress = format!(
+                "vector clocks of {operations} operations and {sessions} sessions do not fit"
+            );
+            return Err(Exhausted { limit: Limit::Memory, progress });
+        }
         advance(reads_from, &no_edges, View::Everything, &mut clocks, op);
     }
     Ok(Ok((clocks, order)))

@@ -20,7 +20,7 @@
 use crate::causal::analysis::Analysis;
 use crate::causal::clocks::Clocks;
 use crate::causal::order::{
-    Derived, Extra, Group, KeyWrites, View, cycle, edges_of_cycle, flags, topological,
+    Derived, Extra, KeyWrites, View, cycle, edges_of_cycle, flags, topological,
 };
 use crate::causal::violation::{BadPattern, Step};
 use crate::reads_from::{Op, ReadsFrom, Source};
@@ -68,8 +68,7 @@ pub(super) fn overwritten<'a>(
     clocks: &'a Clocks,
     read: Op,
 ) -> impl Iterator<Item = StaleRead> + 'a {
-    key_writes.groups(reads_from.key(read)).iter().filter_map(move |group| {
-        let newer = newest_before(reads_from, key_writes, clocks, read, group)?;
+    newest_before(reads_from, key_writes, clocks, read).filter_map(move |newer| {
         let overwrites = match reads_from.source(read) {
             // Every write overwrites the initial value.
             Source::Initial => true,
@@ -84,25 +83,18 @@ pub(super) fn overwritten<'a>(
     })
 }
 
-/// The newest write of a group that is causally before `read`. Returns `None` also if the clocks
-/// show at once that this write is the read's source or causally before it. Such a write neither
-/// makes the read stale nor needs a conflict edge.
-fn newest_before(
-    reads_from: &ReadsFrom,
-    key_writes: &KeyWrites,
+/// The newest write of each group that is causally before `read`. It omits a write if the clocks
+/// show at once that it is the read's source or causally before it. Such a write neither makes the
+/// read stale nor needs a conflict edge.
+fn newest_before<'a>(
+    reads_from: &'a ReadsFrom,
+    key_writes: &'a KeyWrites,
     clocks: &Clocks,
     read: Op,
-    group: &Group,
-) -> Option<Op> {
-    let session = group.session as usize;
-    let prefix = clocks.seen_before(reads_from, read, session);
-    // Save the binary search if the source had seen as much of that session as the read has.
-    if let Some(source) = reads_from.source_write(read)
-        && prefix <= clocks.seen(reads_from, source, session)
-    {
-        return None;
-    }
-    key_writes.last_within(reads_from, group, prefix)
+) -> impl Iterator<Item = Op> + use<'a> {
+    let groups = key_writes.groups(reads_from.key(read));
+    let groups = clocks.groups_beyond_source(reads_from, read, groups).into_iter();
+    groups.filter_map(|(group, prefix)| key_writes.last_within(reads_from, &group, prefix))
 }
 
 /// The pattern CyclicCO. `placed` are the operations that the topological sort could place.
@@ -248,10 +240,8 @@ fn conflict_edges(analysis: &Analysis, clocks: &Clocks) -> Extra {
         // A read of the initial value orders no writes. A write in its past would be
         // WriteCOInitRead, which the caller has excluded.
         let Some(source) = reads_from.source_write(read) else { continue };
-        for group in key_writes.groups(reads_from.key(read)) {
-            if let Some(newest) = newest_before(reads_from, key_writes, clocks, read, group)
-                && !clocks.at_or_before(reads_from, newest, source)
-            {
+        for newest in newest_before(reads_from, key_writes, clocks, read) {
+            if !clocks.at_or_before(reads_from, newest, source) {
                 conflicts.push(Derived { before: newest, after: source, because: read });
             }
         }

@@ -84,25 +84,24 @@ pub(crate) enum Ending {
 }
 
 impl<'a> Saturation<'a> {
-    /// Prepares a saturation. Fails if its clocks would not fit into the budget's memory.
+    /// Prepares a saturation.
     pub(crate) fn new(
         reads_from: &'a ReadsFrom,
         readers: &'a Readers,
         key_writes: &'a KeyWrites,
-        budget: &Budget,
-    ) -> Result<Saturation<'a>, Exhausted> {
-        Ok(Saturation {
+    ) -> Saturation<'a> {
+        Saturation {
             has_grown: vec![true; reads_from.len()],
             initial_reads: last_initial_reads(reads_from),
             reads_from,
             readers,
             key_writes,
             extra: Extra::new(reads_from.len()),
-            clocks: Clocks::zero(reads_from, budget)?,
+            clocks: Clocks::zero(reads_from),
             order: Vec::with_capacity(reads_from.len()),
             passes: 0,
             steps: 0,
-        })
+        }
     }
 
     /// Saturates the order of a view. The edges and clocks of an earlier run are discarded.
@@ -114,7 +113,7 @@ impl<'a> Saturation<'a> {
     ) -> Result<Ending, Exhausted> {
         let reads_from = self.reads_from;
         self.extra.clear();
-        self.clocks.clear();
+        self.clocks = Clocks::zero(reads_from);
         self.has_grown.fill(true);
         self.passes = 0;
         loop {
@@ -175,8 +174,9 @@ impl<'a> Saturation<'a> {
         Ok(None)
     }
 
-    fn check_budget(&self, budget: &Budget) -> Result<(), Exhausted> {
-        let Some(limit) = budget.over(self.steps, self.clocks.bytes()) else { return Ok(()) };
+    fn check_budget(&mut self, budget: &Budget) -> Result<(), Exhausted> {
+        let memory = self.clocks.bytes() + size_of_val(self.extra.edges());
+        let Some(limit) = budget.over(self.steps, memory) else { return Ok(()) };
         let progress = format!(
             "saturation was in pass {} over {} operations with {} derived edges",
             self.passes,
@@ -189,14 +189,9 @@ impl<'a> Saturation<'a> {
     /// The first rule: puts the writes of the key that come before `read` before its source.
     fn order_earlier_writes(&mut self, read: Op, source: Op) {
         let reads_from = self.reads_from;
-        for group in self.key_writes.groups(reads_from.key(read)) {
-            let session = group.session as usize;
-            let prefix = self.clocks.seen_before(reads_from, read, session);
-            // Save the binary search if that whole prefix is before the source already.
-            if prefix <= self.clocks.seen(reads_from, source, session) {
-                continue;
-            }
-            if let Some(last) = self.key_writes.last_within(reads_from, group, prefix) {
+        let groups = self.key_writes.groups(reads_from.key(read));
+        for (group, prefix) in self.clocks.groups_beyond_source(reads_from, read, groups) {
+            if let Some(last) = self.key_writes.last_within(reads_from, &group, prefix) {
                 self.derive(Derived { before: last, after: source, because: read });
             }
         }

@@ -97,6 +97,8 @@ struct Process<'a> {
     session: usize,
     /// For each other session, its sightings, ascending in both fields.
     sightings: Vec<Vec<Sighting>>,
+    /// The process's own session and those that it has sighted, ascending.
+    known_sessions: Vec<usize>,
     /// For each write, its last read.
     last_read_of_write: Vec<Op>,
     /// For each key, its last read.
@@ -114,6 +116,7 @@ impl<'a> Process<'a> {
             reads_from,
             session: 0,
             sightings: vec![Vec::new(); reads_from.sessions()],
+            known_sessions: Vec::new(),
             last_read_of_write: vec![NO_READ; reads_from.len()],
             last_read_of_key: vec![NO_READ; reads_from.keys()],
             newest_read_of_group: vec![NO_READ; analysis.key_writes.group_count()],
@@ -122,9 +125,22 @@ impl<'a> Process<'a> {
 
     fn start_session(&mut self, session: usize) {
         self.session = session;
-        for sightings in &mut self.sightings {
-            sightings.clear();
+        for known in self.known_sessions.drain(..) {
+            self.sightings[known].clear();
         }
+        self.known_sessions.push(session);
+    }
+
+    /// The ascending indexes of some of a key's groups, which include those of all known sessions.
+    /// A short session knows few of the sessions that ever wrote the key.
+    fn known_groups(&self, key: u32) -> impl Iterator<Item = usize> {
+        let groups = self.analysis.key_writes.groups(key);
+        let takes_all = groups.len() <= 4 * self.known_sessions.len();
+        let (all, sessions) =
+            if takes_all { (groups.len(), &[][..]) } else { (0, &self.known_sessions[..]) };
+        let index_of =
+            |session: &usize| groups.binary_search_by_key(session, |it| it.session as usize).ok();
+        (0..all).chain(sessions.iter().filter_map(index_of))
     }
 
     /// Learns of the read's source, and of all earlier operations in the source's session.
@@ -137,6 +153,10 @@ impl<'a> Process<'a> {
         }
         let prefix = self.reads_from.position(source) + 1;
         let sightings = &mut self.sightings[writer];
+        if sightings.is_empty() {
+            let at = self.known_sessions.partition_point(|&known| known < writer);
+            self.known_sessions.insert(at, writer);
+        }
         if sightings.last().is_none_or(|last| last.prefix < prefix) {
             sightings.push(Sighting { read, prefix });
         }
@@ -252,7 +272,8 @@ impl Process<'_> {
     fn skips_write(&self, read: Op) -> Option<BadPattern> {
         let reads_from = self.reads_from;
         let key_writes = &self.analysis.key_writes;
-        for group in key_writes.groups(reads_from.key(read)) {
+        let key = reads_from.key(read);
+        for group in self.known_groups(key).map(|index| &key_writes.groups(key)[index]) {
             let writer = group.session as usize;
             // A missed write of the process itself violates read your writes instead.
             if writer == self.session {
@@ -285,7 +306,8 @@ impl Process<'_> {
     fn reads_older_value(&self, read: Op) -> Option<BadPattern> {
         let reads_from = self.reads_from;
         let source = reads_from.source_write(read);
-        for group in self.analysis.key_writes.group_numbers(reads_from.key(read)) {
+        let first = self.analysis.key_writes.group_numbers(reads_from.key(read)).start;
+        for group in self.known_groups(reads_from.key(read)).map(|index| first + index) {
             let Some(earlier) = self.if_own(self.newest_read_of_group[group]) else { continue };
             let newest = reads_from.source_write(earlier).expect("kept for reads of writes");
             if source == Some(newest) {

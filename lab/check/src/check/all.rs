@@ -4,6 +4,7 @@
 //! are only stored as operations of a model (see [`Workload`]), and from the reads that are marked
 //! final.
 
+use super::effort::{Effort, not_required};
 use super::{ladder, single_access};
 use crate::budget::Budget;
 use crate::evidence::timed_finding;
@@ -12,9 +13,15 @@ use crate::verdict::{Finding, Property, Report};
 use crate::workload::Workload;
 use crate::{convergence, doubts, guarantees, transactions};
 
-pub(super) fn check(history: &History, budget: &Budget<'_>) -> Report {
+/// If some properties are `required`, the others get little effort.
+pub(super) fn check(
+    history: &History,
+    required: Option<&[Property]>,
+    budget: &Budget<'_>,
+) -> Report {
+    let effort = Effort::new(history, required, budget);
     let mut guarantees = guarantees::check(history, budget);
-    let mut report = judge_levels(history, &guarantees, budget);
+    let mut report = judge_levels(history, &guarantees, &effort);
     for finding in &mut report.findings {
         amend(finding, history, &guarantees);
     }
@@ -26,7 +33,15 @@ pub(super) fn check(history: &History, budget: &Budget<'_>) -> Report {
     } else if is_transactional(history.model) && history.has_model() {
         // The test of `has_model` excludes a log, which is only stored as transactions. Read
         // uncommitted is an isolation level, so it is listed before the guarantees of a bank.
-        guarantees.insert(0, transactions::uncommitted::judge(history, &report, budget));
+        let property = Property::ReadUncommitted;
+        let is_judged = effort.for_extras().is_some()
+            || required.is_some_and(|required| required.contains(&property))
+            || report.implied(Property::ReadCommitted) == Some(true);
+        let uncommitted = match is_judged {
+            true => transactions::uncommitted::judge(history, &report, budget),
+            false => ladder::unchecked(property, not_required()),
+        };
+        guarantees.insert(0, uncommitted);
     } else if history.model == ModelKind::Set && guarantees.is_empty() {
         // The test of `is_empty` excludes unique IDs, the only set with a guarantee so far. That
         // set is never read, so it cannot show a lost add.
@@ -112,7 +127,7 @@ fn blame_wrong_total(violation: &mut Finding, history: &History, guarantees: &[F
 /// model of unique IDs would miss a duplicate. So a log, an echo, and IDs with a duplicate are
 /// judged only for linearizability, by their own rules. All other workloads go through the
 /// [`ladder`].
-fn judge_levels(history: &History, guarantees: &[Finding], budget: &Budget<'_>) -> Report {
+fn judge_levels(history: &History, guarantees: &[Finding], effort: &Effort<'_>) -> Report {
     // For each of these three workloads, the first of `guarantees` is the finding on its own rules.
     let (model, linearizable) = match (&history.workload, guarantees.first()) {
         (Workload::Log(log), Some(kafka)) => ("kafka-log", log.linearizable(history, kafka)),
@@ -124,7 +139,7 @@ fn judge_levels(history: &History, guarantees: &[Finding], budget: &Budget<'_>) 
         (Workload::UniqueIds, Some(ids)) if ids.verdict.decided() == Some(false) => {
             (history.model.name(), Finding { property: Property::Linearizable, ..ids.clone() })
         }
-        _ => return ladder::check(history, budget),
+        _ => return ladder::check(history, effort),
     };
     ladder::of_one_verdict(history, model, linearizable)
 }

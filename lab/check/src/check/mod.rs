@@ -1,11 +1,14 @@
 //! The entry point: chooses the checks for the properties that are wanted.
 //!
 //! - `all` judges every property that applies, and `ladder` orders its checks of the levels.
+//! - `effort` divides the budget among the levels.
 //! - `some` runs only the checks that a few properties need.
 //! - `single_access` derives the isolation levels of transactions that have one access each.
 
 mod all;
-pub(crate) mod ladder;
+mod effort;
+mod ladder;
+mod level;
 mod single_access;
 mod some;
 
@@ -23,6 +26,10 @@ pub enum Wanted<'a> {
     /// The same, and this property in any case. The report lists a guarantee that is wanted by name
     /// in [`Report::guarantees`].
     AllAnd(Property),
+    /// These properties with the whole budget, and the others with a small share of it. In a long
+    /// history, the others are decided only by implication. If they stay unknown, their limit is
+    /// [`Limit::NotRequired`](crate::budget::Limit::NotRequired).
+    Required(&'a [Property]),
     /// Only these properties. That spares the searches for levels that nobody asked about. The
     /// report lacks a property that does not apply.
     Only(&'a [Property]),
@@ -47,9 +54,16 @@ pub enum Wanted<'a> {
 pub fn check(history: &History, wanted: Wanted<'_>, budget: &Budget<'_>) -> Report {
     let begin = budget.watcher.now();
     let mut report = match wanted {
-        Wanted::All => all::check(history, budget),
+        Wanted::All => all::check(history, None, budget),
+        Wanted::Required(properties) => {
+            let mut report = all::check(history, Some(properties), budget);
+            for &property in properties {
+                all::include(history, &mut report, property, budget);
+            }
+            report
+        }
         Wanted::AllAnd(property) => {
-            let mut report = all::check(history, budget);
+            let mut report = all::check(history, None, budget);
             all::include(history, &mut report, property, budget);
             report
         }

@@ -61,7 +61,7 @@ impl Checks<'_> {
     }
 
     fn among_all(&self, property: Property) -> Option<Finding> {
-        let report = self.whole.get_or_init(|| all::check(self.history, self.budget));
+        let report = self.whole.get_or_init(|| all::check(self.history, None, self.budget));
         let own = report.finding(property);
         // A level may hold without a verdict of its own, because a stronger level implies it.
         if report.decided(property) == Some(true)

@@ -70,7 +70,7 @@ pub(super) fn check(counter: &Object<'_>, final_reads: &[u32]) -> Option<Verdict
     if exact_sums.is_none() {
         let progress =
             format!("{} adds of unknown outcome have too many different sums", unknown.len());
-        return Some(Verdict::Unknown(Exhausted { limit: Limit::Memory, progress }));
+        return Some(Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress }));
     }
     Some(Verdict::holds())
 }

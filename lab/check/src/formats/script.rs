@@ -24,7 +24,7 @@ use super::survey::{Stage, Survey};
 use super::{times, values};
 use crate::budget::Budget;
 use crate::builder::Builder;
-use crate::check::ladder;
+use crate::check::{self, Wanted};
 use crate::history::*;
 
 /// The number of events up to which two interpretations are compared by their verdicts.
@@ -259,11 +259,11 @@ impl Script {
     }
 }
 
-/// Whether each consistency level holds, or `None` for a level that stays undecided. `ladder`
+/// Whether each consistency level holds, or `None` for a level that stays undecided. `check`
 /// checks all levels, and lists them in a fixed order.
 fn verdicts(history: &History) -> Vec<Option<bool>> {
     let budget = Budget { steps_max: COMPARISON_STEPS, ..Budget::default() };
-    let report = ladder::check(history, &budget);
+    let report = check::check(history, Wanted::All, &budget);
     report.findings.iter().map(|finding| finding.verdict.decided()).collect()
 }
 

@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 
 use super::drains::{self, DrainedQueue};
 use super::gaps::attached_leases;
+use super::register_plan::RegisterPlan;
+use super::register_search;
 use super::search::{Entry, Search, search};
 use crate::budget::Budget;
 use crate::describe::{sentence, words};
@@ -26,6 +28,17 @@ use crate::verdict::{Evidence, Exhausted, Verdict, Witness};
 /// positions in the history, ascending. Tests compare the faster algorithms with this verdict.
 pub(crate) fn search_part(history: &History, part: &[u32], budget: &Budget<'_>) -> Verdict {
     confirm_linearization(history, part, search_with_model(history, part, budget))
+}
+
+/// Like [`search_part`], with the faster search for one register; `None` if the operations are not
+/// those of a plain register.
+pub(super) fn search_register(
+    history: &History,
+    part: &[u32],
+    budget: &Budget<'_>,
+) -> Option<Verdict> {
+    let result = register_search::search(&RegisterPlan::new(history, part)?, budget);
+    Some(confirm_linearization(history, part, verdict_of(result, history, part, &Some)))
 }
 
 /// Replays the order of a verdict that holds through the model's specification.
@@ -86,8 +99,8 @@ fn search_queue(history: &History, part: &[u32], budget: &Budget<'_>) -> Verdict
         let Operation { invoked, completed, .. } = *operation(position);
         entries.push(Entry { call, reply: operation(position).reply(), invoked, completed });
     }
-    let positions: Vec<Option<u32>> = effective.into_iter().map(Some).collect();
-    verdict_of(search(&DrainedQueue, &entries, budget), history, part, &positions)
+    let position_of = |entry: u32| Some(effective[entry as usize]);
+    verdict_of(search(&DrainedQueue, &entries, budget), history, part, &position_of)
 }
 
 /// Searches a history of etcd's store whose replies lack revisions.
@@ -195,27 +208,26 @@ where
             positions.push(None);
         }
     }
-    verdict_of(search(model, &entries, budget), history, part, &positions)
+    verdict_of(search(model, &entries, budget), history, part, &|entry| positions[entry as usize])
 }
 
-/// Turns the result of a search into a verdict. `positions` has each entry's position in the
+/// Turns the result of a search into a verdict. `position_of` gives an entry's position in the
 /// history, or `None` for an unrecorded call, which the verdict leaves out.
 fn verdict_of(
     result: Search,
     history: &History,
     part: &[u32],
-    positions: &[Option<u32>],
+    position_of: &dyn Fn(u32) -> Option<u32>,
 ) -> Verdict {
-    let to_positions = |entries: Vec<u32>| -> Vec<u32> {
-        entries.into_iter().filter_map(|entry| positions[entry as usize]).collect()
-    };
+    let to_positions =
+        |entries: Vec<u32>| -> Vec<u32> { entries.into_iter().filter_map(position_of).collect() };
     match result {
         Search::Linearization(order) => Verdict::Holds(Witness { order: to_positions(order) }),
         // The evidence is the operations that were in progress where the search got stuck. An
         // unrecorded call never completes, so `stuck` is not one, and has a position.
         Search::None { stuck, open, longest: _ } => Verdict::Violated(Evidence {
             operations: to_positions(open),
-            reason: why_stuck(history, positions[stuck as usize].expect("it has a completion")),
+            reason: why_stuck(history, position_of(stuck).expect("it has a completion")),
             key: key_of(history, part),
             ..Evidence::default()
         }),

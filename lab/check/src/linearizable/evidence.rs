@@ -224,7 +224,7 @@ fn read_between_adds(history: &History, part: &[u32], earlier: u32, later: u32) 
 #[cfg(test)]
 mod tests {
     use crate::budget::Budget;
-    use crate::check::ladder;
+    use crate::check::{self, Wanted};
     use crate::formats::Reader;
     use crate::verdict::{Edge, Property, Verdict, Why};
 
@@ -240,7 +240,7 @@ mod tests {
             }
         }
         let history = Reader::default().read_all(text.as_bytes(), "edn").unwrap().remove(0);
-        let report = ladder::check(&history, &Budget::default());
+        let report = check::check(&history, Wanted::All, &Budget::default());
         let finding =
             report.findings.iter().find(|finding| finding.property == Property::Linearizable);
         let Verdict::Violated(evidence) = &finding.unwrap().verdict else { panic!("it holds") };

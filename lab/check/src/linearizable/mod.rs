@@ -24,6 +24,7 @@
 //! | `distinct-elements` | sets, queues and stacks of unique elements | `sets`, `containers` |
 //! | `revision-order` | etcd's store, if replies contain revisions | [`revisions`] |
 //! | `dependencies` | transactions, if reads determine the order of writes | `dependencies` |
+//! | `wing-gong-lowe` | other registers | `register_search` |
 //! | `wing-gong-lowe` | everything else, in exponential time at worst | [`search`] |
 
 mod any_model;
@@ -44,6 +45,8 @@ mod part;
 mod parts;
 mod plan;
 mod ranking;
+mod register_plan;
+mod register_search;
 mod replay;
 pub(crate) mod revisions;
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::any_model::{confirm_linearization, search_part};
+use super::any_model::{confirm_linearization, search_part, search_register};
 use super::blocks::{self, Placement, Unplaced};
 use super::revisions::{self, Binds};
 use super::{append, dependencies, elements, evidence, growing, sets, unique, versions};
@@ -47,7 +47,8 @@ pub(crate) fn check_part(
         Shortcut::Decided(verdict, name) => return (verdict, Algorithm { name, because: None }),
         Shortcut::Declined(why) => why,
     };
-    let mut verdict = search_part(history, part, budget);
+    let mut verdict = search_register(history, part, budget)
+        .unwrap_or_else(|| search_part(history, part, budget));
     // The search knows only where it got stuck. If the violation fits a known pattern, such as a
     // stale read, that pattern explains it better. The shortcuts need no such step here, because
     // the module `evidence` looks for the same patterns when it builds their evidence.

@@ -20,7 +20,7 @@ use crate::sort;
 use crate::verdict::Limit;
 
 /// The greatest number of operations that may be open at once. An operation of unknown outcome
-/// stays open for ever. With more, the search gives up at once, and reports the memory limit.
+/// stays open for ever. With more, the search gives up at once.
 pub(crate) const OPEN_MAX: usize = 1024;
 
 /// With more entries than this the search does not look ahead. The look-ahead may examine every

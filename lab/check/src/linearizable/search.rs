@@ -85,9 +85,8 @@ fn search_plan<'a>(
         65..=128 => run(Searcher::<2>::new(plan, states), steps_alone, budget),
         129..=256 => run(Searcher::<4>::new(plan, states), steps_alone, budget),
         257..=OPEN_MAX => run(Searcher::<16>::new(plan, states), steps_alone, budget),
-        // Not even the widest configuration has a bit for each open operation. This is reported as
-        // the memory limit, with no completion passed.
-        _ => plan.exhausted(Limit::Memory, 0),
+        // Not even the widest configuration has a bit for each open operation.
+        _ => plan.exhausted(Limit::OpenOperations, 0),
     }
 }
 

@@ -213,7 +213,7 @@ fn judge(
     // that it saw. That gives two rules: a write that precedes the read must precede w, and a write
     // that follows w must follow the read.
     let readers = &analysis.readers;
-    let mut saturation = analysis.saturation(budget)?;
+    let mut saturation = analysis.saturation();
     let ending = saturation.run(View::Everything, Rules::Both, budget)?;
     // Saturation can end in two kinds of contradiction. `unfold` turns either into a bad pattern
     // with one of these names, and returns `None` if there was no contradiction.

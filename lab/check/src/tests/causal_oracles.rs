@@ -6,7 +6,7 @@
 //! key, which is a test of convergence that ignores times.
 
 use crate::budget::Budget;
-use crate::check::ladder;
+use crate::check::{self, Wanted};
 use crate::formats::Reader;
 use crate::history::History;
 use crate::reads_from::ReadsFrom;
@@ -32,7 +32,7 @@ fn file(name: &str) -> String {
 fn assert_verdicts(text: &str, verdicts: &Json) -> Report {
     let history = read(text);
     let budget = Budget::default();
-    let report = ladder::check(&history, &budget);
+    let report = check::check(&history, Wanted::All, &budget);
     let found = |level| report.finding(level)?.verdict.decided();
     // The ladder skips an algorithm whose verdict is implied, so each is also run by itself.
     let reads_from = ReadsFrom::of(&history).expect("values are unique");

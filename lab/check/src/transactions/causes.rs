@@ -10,10 +10,11 @@
 //! writes of x in one session only the newest needs an edge, because the older ones precede it
 //! anyway.
 //!
-//! For n reads and edges and k sessions, this takes about n × k steps. A clock is kept only until
-//! all direct successors of its node have been processed.
+//! For n reads and edges and k sessions at a time, this takes about n × k steps. A clock is kept
+//! only until all direct successors of its node have been processed.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use super::edges::RequiredEdges;
 use super::facts::{Facts, INITIAL};
@@ -23,14 +24,10 @@ use super::short_cycle;
 use super::topological::{self, UNPLACED};
 use crate::budget::Budget;
 use crate::history::History;
+use crate::vector_clock::{ClockStore, VectorClock};
 
 /// How many nodes are processed between two checks of the budget, which may read a clock.
 const NODES_PER_BUDGET_CHECK: usize = 1024;
-
-/// So many entries of a vector clock count as one step of the budget, because merging an entry is
-/// much cheaper than a step of a search. The ratio is an estimate, and affects only when the budget
-/// runs out.
-const CLOCK_ENTRIES_PER_STEP: usize = 16;
 
 /// No node.
 const NONE: u32 = u32::MAX;
@@ -92,21 +89,20 @@ impl<'a> CausalOrder<'a> {
         // In this order, the clocks of a node's predecessors are complete when its turn comes.
         for (done, &node) in self.order.iter().enumerate() {
             if done % NODES_PER_BUDGET_CHECK == 0 {
-                let steps = (done * sessions / CLOCK_ENTRIES_PER_STEP) as u64;
-                if let Some(limit) = budget.over(steps, clocks.bytes()) {
+                clocks.store.collect_garbage(&mut clocks.clocks);
+                // No search is involved, so no steps are counted.
+                if let Some(limit) = budget.over(0, clocks.store.bytes() + edges.bytes()) {
                     return Err(SearchOutcome::Exhausted(limit, done));
                 }
             }
             let predecessors = self.predecessors.row(node);
-            let mut clock = clocks.merge(predecessors);
-            if self.is_transaction(node) {
-                self.infer_from_reads(node, &clock, &clocks, prefixes.row(node), &writers, edges)?;
-                // The transaction enters its own clock only after its reads were judged. Otherwise
-                // one that reads x and then writes x would seem to have missed its own write.
-                let slot = slots[node as usize];
-                clock[slot.session as usize] = slot.index + 1;
+            let slot = slots.get(node as usize);
+            let clock = clocks.merge(predecessors, slot);
+            if let Some(&slot) = slot {
+                let reader = Reader { node, slot, clock, prefixes: prefixes.row(node) };
+                self.infer_from_reads(&reader, &clocks, &writers, edges)?;
             }
-            clocks.store(node, clock, predecessors);
+            clocks.keep(node, clock, predecessors);
         }
         Ok(())
     }
@@ -115,106 +111,104 @@ impl<'a> CausalOrder<'a> {
         (node as usize) < self.facts.len()
     }
 
-    /// Applies the rule to the reads of one transaction, which knows what `clock` says.
+    /// Applies the rule to the reads of one transaction.
     fn infer_from_reads(
         &self,
-        reader: u32,
-        clock: &[u32],
+        reader: &Reader<'_>,
         clocks: &Clocks,
-        prefixes: &[PrefixRead],
         writers: &SessionWriters,
         edges: &mut RequiredEdges,
     ) -> Result<(), SearchOutcome> {
-        for read in self.facts.reads.row(reader) {
+        for read in self.facts.reads.row(reader.node) {
             // A writer that the source knows is the source itself or precedes it already, and so
             // needs no edge.
-            let source_clock = match prefixes.iter().find(|prefix| prefix.key == read.key) {
+            let source_clock = match reader.prefixes.iter().find(|prefix| prefix.key == read.key) {
                 // A list has many writers, and its helper stands for them all.
                 Some(prefix) => clocks.of(prefix.helper),
                 // The initial value, which includes the empty list, knows nobody.
-                None if read.from == INITIAL => &[],
+                None if read.from == INITIAL => VectorClock::ZERO,
                 None => clocks.of(read.from),
             };
-            for writer in writers.newest_known(read.key, clock, source_clock) {
-                // The reader knew a write of the key, and no write can precede the initial value.
+            let mut missed = None;
+            let mut order_before_source = |range: &SessionRange, [known, excepted]: [u32; 2]| {
+                // A transaction that reads x and then writes x has not missed its own write.
+                let known = known - u32::from(range.session == reader.slot.session);
+                let Some(writer) = writers.newest(read.key, range, excepted..known) else { return };
                 if read.from == INITIAL {
-                    let mut proof = causal_path(&self.predecessors, writer, reader);
-                    proof.retain(|&node| self.is_transaction(node));
-                    return Err(SearchOutcome::Contradiction(proof));
+                    missed.get_or_insert(writer);
+                    return;
                 }
                 // For a register, this edge is the rule: the known write precedes the one that was
                 // read. For a list, the known append is missing from the read. The order of appends
                 // puts it after `read.from`, so this edge closes a cycle.
-                edges.add_inferred(writer, read.from, reader);
+                edges.add_inferred(writer, read.from, reader.node);
+            };
+            clocks.store.visit_greater(
+                [reader.clock, source_clock],
+                writers.ranges.row(read.key),
+                |range| range.session as usize,
+                &mut order_before_source,
+            );
+            // The reader knew a write of the key, and no write can precede the initial value.
+            if let Some(writer) = missed {
+                let mut proof = causal_path(&self.predecessors, writer, reader.node);
+                proof.retain(|&node| self.is_transaction(node));
+                return Err(SearchOutcome::Contradiction(proof));
             }
         }
         Ok(())
     }
 }
 
+/// A transaction whose reads are being judged.
+struct Reader<'a> {
+    node: u32,
+    slot: SessionSlot,
+    /// What it knows, including itself.
+    clock: VectorClock,
+    /// Its reads of lists.
+    prefixes: &'a [PrefixRead],
+}
+
 /// The vector clocks of the nodes that still have unprocessed successors.
 struct Clocks {
-    sessions: usize,
-    /// By node. A clock is empty before its node is processed, and after it is released.
-    clocks: Vec<Vec<u32>>,
+    store: ClockStore,
+    /// By node. A clock is zero before its node is processed, and after it is released.
+    clocks: Vec<VectorClock>,
     /// For each node, how many of its edges lead to a node that is not processed yet.
     uses_left: Vec<u32>,
-    /// Released clocks, whose memory is reused.
-    spare: Vec<Vec<u32>>,
-    /// How many clocks were ever allocated. None is freed, so this determines the memory in use.
-    allocated: usize,
 }
 
 impl Clocks {
     fn new(successors: &Rows<u32>, sessions: usize) -> Clocks {
         let nodes = successors.len();
         Clocks {
-            sessions,
-            clocks: vec![Vec::new(); nodes],
+            store: ClockStore::new(sessions),
+            clocks: vec![VectorClock::ZERO; nodes],
             uses_left: (0..nodes as u32).map(|node| successors.row(node).len() as u32).collect(),
-            spare: Vec::new(),
-            allocated: 0,
         }
     }
 
-    fn of(&self, node: u32) -> &[u32] {
-        &self.clocks[node as usize]
+    fn of(&self, node: u32) -> VectorClock {
+        self.clocks[node as usize]
     }
 
-    fn bytes(&self) -> usize {
-        size_of::<u32>() * self.sessions * self.allocated
+    /// A clock that knows everything that one of the nodes knows, and the transaction in `slot`.
+    fn merge(&mut self, nodes: &[u32], slot: Option<&SessionSlot>) -> VectorClock {
+        let entry = slot.map(|slot| (slot.session as usize, slot.index + 1));
+        self.store.join(nodes.iter().map(|&node| self.clocks[node as usize]), entry)
     }
 
-    /// A clock that knows everything that one of the nodes knows.
-    fn merge(&mut self, nodes: &[u32]) -> Vec<u32> {
-        if self.spare.is_empty() {
-            self.allocated += 1;
+    /// Keeps the clock of a processed node, and releases the clocks that nobody needs any more.
+    fn keep(&mut self, node: u32, clock: VectorClock, predecessors: &[u32]) {
+        if self.uses_left[node as usize] > 0 {
+            self.clocks[node as usize] = clock;
         }
-        let mut merged = self.spare.pop().unwrap_or_default();
-        merged.clear();
-        merged.resize(self.sessions, 0);
-        for &node in nodes {
-            for (entry, &known) in merged.iter_mut().zip(self.of(node)) {
-                *entry = (*entry).max(known);
-            }
-        }
-        merged
-    }
-
-    /// Stores the clock of a processed node, and releases the clocks that nobody needs any more.
-    fn store(&mut self, node: u32, clock: Vec<u32>, predecessors: &[u32]) {
-        self.clocks[node as usize] = clock;
         for &earlier in predecessors {
             self.uses_left[earlier as usize] -= 1;
-            self.release_if_unused(earlier);
-        }
-        // A node without successors is nobody's predecessor, so the loop would never release it.
-        self.release_if_unused(node);
-    }
-
-    fn release_if_unused(&mut self, node: u32) {
-        if self.uses_left[node as usize] == 0 {
-            self.spare.push(std::mem::take(&mut self.clocks[node as usize]));
+            if self.uses_left[earlier as usize] == 0 {
+                self.clocks[earlier as usize] = VectorClock::ZERO;
+            }
         }
     }
 }
@@ -285,24 +279,12 @@ impl SessionWriters {
         SessionWriters { writers, ranges: Rows::new(facts.keys, ranges.iter().copied()) }
     }
 
-    /// For each session, the newest writer of a key that `clock` knows, unless `except` knows that
-    /// writer too. An empty `except` knows nothing.
-    fn newest_known<'a>(
-        &'a self,
-        key: u32,
-        clock: &'a [u32],
-        except: &'a [u32],
-    ) -> impl Iterator<Item = u32> + 'a {
-        let row = self.writers.row(key);
-        self.ranges.row(key).iter().filter_map(move |range| {
-            let session = range.session as usize;
-            let writers = &row[range.begin as usize..range.end as usize];
-            // A clock's entry n means that the transactions with an index below n are known.
-            let known = writers.partition_point(|(slot, _)| slot.index < clock[session]);
-            let &(slot, writer) = writers[..known].last()?;
-            let is_excepted = except.get(session).is_some_and(|&count| slot.index < count);
-            if is_excepted { None } else { Some(writer) }
-        })
+    /// The newest of a session's writers of a key whose index in that session is in `indexes`.
+    fn newest(&self, key: u32, range: &SessionRange, indexes: Range<u32>) -> Option<u32> {
+        let writers = &self.writers.row(key)[range.begin as usize..range.end as usize];
+        let known = writers.partition_point(|(slot, _)| slot.index < indexes.end);
+        let &(slot, writer) = writers[..known].last()?;
+        indexes.contains(&slot.index).then_some(writer)
     }
 }
 

@@ -28,6 +28,11 @@ impl RequiredEdges {
         &self.edges
     }
 
+    /// The memory of the edges, with the two tables that sorting them takes.
+    pub(super) fn bytes(&self) -> usize {
+        self.edges.len() * 5 * size_of::<u32>()
+    }
+
     /// Adds a direct edge.
     pub(super) fn add(&mut self, earlier: u32, later: u32) {
         self.add_inferred(earlier, later, NO_READER);

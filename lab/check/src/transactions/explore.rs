@@ -1,17 +1,19 @@
 //! Judges one isolation level, also if some reads can have seen more than one write.
 //!
-//! If two transactions wrote x=1, a read of x=1 may have seen either. The facts assume one writer,
-//! and a contradiction may be the fault of that assumption. So if a reader in the contradiction has
-//! an ambiguous read, the level is judged again with each possible writer. It holds if it holds
-//! with any of them, and is violated only if it is violated with all.
+//! If two transactions wrote x=1, a read of x=1 may have seen either. The `search` for snapshot
+//! isolation and the stronger levels chooses the writers of such reads itself.
 //!
-//! This is plain backtracking. It is exponential in the number of ambiguous reads, so the number of
-//! attempts is limited. A history whose written values are unique needs only one.
+//! The weaker levels have no search, and assume one writer. A contradiction may be the fault of
+//! that assumption. The search may then still find an order, as it does for a store whose snapshots
+//! lag. Otherwise, if a reader in the contradiction has an ambiguous read, the level is judged
+//! again with each possible writer. It holds if it holds with any of them, and is violated only if
+//! it is violated with all. This is plain backtracking, so the number of attempts is limited.
 
 use super::anomaly::FactsError;
-use super::extract::facts_of;
-use super::facts::{AmbiguousRead, ChosenWriters, Facts, Snapshots};
+use super::extract::{facts_of, facts_with};
+use super::facts::{Ambiguity, ChosenWriters, Facts, ReadId, Snapshots};
 use super::piece::with_sources;
+use super::precedence::is_weak;
 use super::search::SearchOutcome;
 use super::timely::{self, PieceCheck};
 use super::weak;
@@ -20,13 +22,14 @@ use crate::history::History;
 use crate::verdict::{Exhausted, Limit, Property};
 
 /// The number of attempts after which the verdict is unknown. An attempt judges the level with one
-/// more choice of a writer for an ambiguous read. A higher limit gives fewer unknown verdicts, and
-/// takes longer to give up.
-const EXPLANATIONS_MAX: usize = 2_000;
+/// more choice of a writer for an ambiguous read.
+const EXPLANATIONS_MAX: u64 = 2_000;
 
-/// How many operations all attempts together may look at. Each attempt processes the whole history,
-/// so a long history gets fewer attempts.
-const EXPLAINED_OPERATIONS_MAX: usize = 20_000_000;
+/// Each attempt processes the whole history, and counts as this many steps for each transaction.
+const STEPS_PER_TRANSACTION: u64 = 10;
+
+/// For a weak level, the search gets the budget's steps divided by this. It cannot refute the level.
+const SEARCH_DIVISOR: u64 = 4;
 
 /// Search steps for each trial with a piece. A piece is a small part of a violating history. To
 /// shorten the evidence, transactions are removed from it, and a trial judges the rest after each
@@ -36,7 +39,7 @@ const PIECE_STEPS_MAX: u64 = 100_000;
 
 /// The attempts for each trial with a piece. Each attempt may make trials of its own, so their
 /// numbers multiply.
-const PIECE_EXPLANATIONS_MAX: usize = 64;
+const PIECE_EXPLANATIONS_MAX: u64 = 64;
 
 /// The result for one level. Transactions are named by their positions in the history.
 pub(super) enum Outcome {
@@ -82,7 +85,7 @@ fn is_violated(
     if budget.has_expired() {
         return false;
     }
-    let facts = match facts_of(history, &ChosenWriters::default()) {
+    let facts = match facts_of(history) {
         Ok(facts) => Facts { snapshots, ..facts },
         // No write explains some read, which violates every level.
         Err(FactsError::Contradiction(_)) => return true,
@@ -94,136 +97,141 @@ fn is_violated(
         return true;
     }
     let budget = Budget { steps_max: PIECE_STEPS_MAX, ..*budget };
-    let mut explorer = Explorer::new(history, level, &budget, piece_check);
-    explorer.attempts_left = explorer.attempts_left.min(PIECE_EXPLANATIONS_MAX);
-    matches!(explorer.judge(&facts), Outcome::Violated(_))
+    let outcome = judge(history, &facts, level, &budget, piece_check, PIECE_EXPLANATIONS_MAX);
+    matches!(outcome, Outcome::Violated(_))
 }
 
-/// Judges a level. A *chosen* writer is one that the backtracking has fixed for an ambiguous read.
-/// The backtracking starts here, so `facts` must have been derived without chosen writers. They
-/// then assume the likeliest writer for each such read.
+/// Judges a level. `facts` must assume the likeliest writer for each ambiguous read.
 pub(super) fn explore(
     history: &History,
     facts: &Facts,
     level: Property,
     budget: &Budget<'_>,
 ) -> Outcome {
-    Explorer::new(history, level, budget, Some(violates_without_time)).judge(facts)
+    judge(history, facts, level, budget, Some(violates_without_time), EXPLANATIONS_MAX)
 }
 
-struct Explorer<'a, 'b> {
-    history: &'a History,
+/// `piece_check` is for [`timely::find`], and `attempts_max` limits the backtracking.
+fn judge(
+    history: &History,
+    facts: &Facts,
     level: Property,
-    budget: &'a Budget<'b>,
-    /// The writers that the current branch of the backtracking has fixed.
-    chosen: ChosenWriters,
-    attempts_left: usize,
-    /// How `timely` judges a piece. Without it, real time is used only if the level requires it.
+    budget: &Budget<'_>,
     piece_check: Option<PieceCheck>,
+    attempts_max: u64,
+) -> Outcome {
+    let open_facts = || derive_again(history, Ambiguity::LeaveOpen, facts.snapshots);
+    let search = |facts: &Facts, budget: &Budget<'_>| {
+        outcome_of(facts, timely::find(history, facts, level, budget, piece_check))
+    };
+    if !is_weak(level) {
+        let open = (!facts.ambiguous.is_empty()).then(open_facts);
+        return search(open.as_ref().unwrap_or(facts), budget);
+    }
+
+    let check = |facts: &Facts| outcome_of(facts, weak::check(history, facts, level, budget));
+    let proof = match check(facts) {
+        Outcome::Violated(proof) => proof,
+        other => return other,
+    };
+    let Some(choice) = choice_to_blame(facts, &ChosenWriters::default(), &proof) else {
+        return Outcome::Violated(proof);
+    };
+    // `weak` ignores open reads, so a violation that remains needs no backtracking.
+    let open = open_facts();
+    if let violated @ Outcome::Violated(_) = check(&open) {
+        return violated;
+    }
+    let share = Budget { steps_max: budget.steps_max / SEARCH_DIVISOR, ..*budget };
+    if let holds @ Outcome::Holds(_) = search(&open, &share) {
+        return holds;
+    }
+    drop(open);
+    backtrack(history, level, budget, attempts_max, choice, proof)
 }
 
-impl<'a, 'b> Explorer<'a, 'b> {
-    fn new(
-        history: &'a History,
-        level: Property,
-        budget: &'a Budget<'b>,
-        piece_check: Option<PieceCheck>,
-    ) -> Explorer<'a, 'b> {
-        // The added 1 avoids a division by zero for an empty history.
-        let affordable = EXPLAINED_OPERATIONS_MAX / (history.operations.len() + 1);
-        // Even the longest history may try both writers of one read.
-        let attempts_left = affordable.clamp(2, EXPLANATIONS_MAX);
-        let chosen = ChosenWriters::default();
-        Explorer { history, level, budget, chosen, attempts_left, piece_check }
-    }
+/// The facts of a history for which they have been derived before.
+fn derive_again(history: &History, ambiguity: Ambiguity<'_>, snapshots: Snapshots) -> Facts {
+    let Ok(facts) = facts_with(history, ambiguity) else {
+        unreachable!("the facts were derived before");
+    };
+    Facts { snapshots, ..facts }
+}
 
-    /// Judges the level with the writers chosen so far, from which `facts` were derived.
-    fn judge(&mut self, facts: &Facts) -> Outcome {
-        let found = match self.level {
-            // For these levels the reads determine all required edges, so no search is needed.
-            Property::ReadCommitted | Property::ReadAtomic | Property::Causal => {
-                weak::check(self.history, facts, self.level, self.budget)
-            }
-            // The other levels need a search for an order. To find one sooner, `timely` may assume
-            // that the order follows real time. It calls `piece_check` on the transactions of a
-            // contradiction, to check that the contradiction does not depend on that assumption.
-            _ => timely::find(self.history, facts, self.level, self.budget, self.piece_check),
-        };
-        let proof = match found {
-            SearchOutcome::Order(order) => {
-                // The facts number only the transactions that took effect, so their numbers differ
-                // from the positions in the history.
-                let positions = order.iter().map(|&number| facts.position[number as usize]);
-                return Outcome::Holds(positions.collect());
-            }
-            SearchOutcome::Exhausted(limit, steps) => {
-                let progress =
-                    format!("{steps} steps into an order of {} transactions", facts.len());
-                return Outcome::Unknown(Exhausted { limit, progress });
-            }
-            // The proof also needs the writers that these transactions read from. `with_sources`
-            // adds them, and returns ascending positions, which the binary search below relies on.
-            SearchOutcome::Contradiction(transactions) => with_sources(facts, transactions),
-        };
-
-        // Another writer for a read outside the proof would leave the proof intact. A read whose
-        // writer is chosen already has its other writers tried further up in the recursion.
-        let may_be_to_blame = |ambiguous: &&AmbiguousRead| {
-            proof.binary_search(&ambiguous.read.reader).is_ok()
-                && !self.chosen.contains_key(&ambiguous.read)
-        };
-        match facts.ambiguous.iter().find(may_be_to_blame) {
-            Some(ambiguous) => self.try_each_writer(ambiguous, facts.snapshots, proof),
-            None => Outcome::Violated(proof),
+/// Replaces transaction numbers by positions in the history.
+fn outcome_of(facts: &Facts, found: SearchOutcome) -> Outcome {
+    match found {
+        SearchOutcome::Order(order) => {
+            Outcome::Holds(order.iter().map(|&number| facts.position[number as usize]).collect())
         }
-    }
-
-    /// Judges the level with each possible writer of a read. If all fail, the violation is proved
-    /// only by all cases together, so their proofs are added to `proof`.
-    fn try_each_writer(
-        &mut self,
-        ambiguous: &AmbiguousRead,
-        snapshots: Snapshots,
-        mut proof: Vec<u32>,
-    ) -> Outcome {
-        let mut unknown = None;
-        // This includes the writer that the facts assumed. It has failed once, but the fault may
-        // lie with another ambiguous read, which the recursion varies once this one is chosen.
-        for &writer in &ambiguous.writers {
-            if let Some(limit) = self.budget.over(0, 0) {
-                let progress = "not all writers of a repeated value were tried".into();
-                return Outcome::Unknown(Exhausted { limit, progress });
-            }
-            if self.attempts_left == 0 {
-                let progress = "a value that was read was written more than once, and there are \
-                                too many explanations"
-                    .into();
-                return Outcome::Unknown(Exhausted { limit: Limit::AmbiguousReads, progress });
-            }
-            self.attempts_left -= 1;
-
-            self.chosen.insert(ambiguous.read, writer);
-            let outcome = match facts_of(self.history, &self.chosen) {
-                // New facts have the default for `snapshots`, so the caller's option is restored.
-                Ok(facts) => self.judge(&Facts { snapshots, ..facts }),
-                // This is not expected: the facts were derived once already, and whether that
-                // succeeds does not depend on the chosen writers.
-                Err(_) => Outcome::Violated(Vec::new()),
-            };
-            self.chosen.remove(&ambiguous.read);
-
-            match outcome {
-                Outcome::Holds(order) => return Outcome::Holds(order),
-                Outcome::Violated(positions) => proof.extend(positions),
-                Outcome::Unknown(exhausted) => unknown = Some(exhausted),
-            }
+        SearchOutcome::Exhausted(limit, passed) => {
+            let progress = format!("ordered {passed} of {} transactions", facts.len());
+            Outcome::Unknown(Exhausted { limit, progress })
         }
-        // The undecided case may be the one that satisfies the level.
-        if let Some(exhausted) = unknown {
-            return Outcome::Unknown(exhausted);
-        }
-        proof.sort_unstable();
-        proof.dedup();
-        Outcome::Violated(proof)
+        // The proof also needs the writers that these transactions read from.
+        SearchOutcome::Contradiction(found) => Outcome::Violated(with_sources(facts, found)),
     }
+}
+
+/// An ambiguous read, and the positions of the writers that have not been tried, ascending.
+struct Choice {
+    read: ReadId,
+    writers: Vec<u32>,
+}
+
+/// An ambiguous read whose assumed writer may have caused the violation that `proof` shows.
+///
+/// Another writer for a read outside the proof would leave the proof intact. A read whose writer is
+/// chosen already has its other writers tried in turn.
+fn choice_to_blame(facts: &Facts, chosen: &ChosenWriters, proof: &[u32]) -> Option<Choice> {
+    let mut reads = proof.iter().flat_map(|&position| facts.ambiguous_reads_of(position));
+    let ambiguous = reads.find(|ambiguous| !chosen.contains_key(&ambiguous.read))?;
+    // This includes the writer that the facts assumed. It has failed once, but the fault may lie
+    // with another ambiguous read, which is varied once this one is chosen.
+    let mut writers = facts.ambiguous_writers.row(ambiguous.writers).to_vec();
+    writers.retain(|&writer| writer != ambiguous.read.reader);
+    Some(Choice { read: ambiguous.read, writers })
+}
+
+/// Judges a weak level with each possible writer of a read, and then of the further reads that are
+/// to blame. If all fail, the violation is proved only by all cases together, so their proofs are
+/// added to `proof`.
+fn backtrack(
+    history: &History,
+    level: Property,
+    budget: &Budget<'_>,
+    attempts_max: u64,
+    first: Choice,
+    mut proof: Vec<u32>,
+) -> Outcome {
+    let mut chosen = ChosenWriters::default();
+    let mut stack = vec![first];
+    let mut attempts = 0;
+    while let Some(choice) = stack.last_mut() {
+        let Some(writer) = choice.writers.pop() else {
+            chosen.remove(&choice.read);
+            stack.pop();
+            continue;
+        };
+        let steps = attempts * history.operations.len() as u64 * STEPS_PER_TRANSACTION;
+        let too_many = (attempts == attempts_max).then_some(Limit::AmbiguousReads);
+        if let Some(limit) = too_many.or_else(|| budget.over(steps, 0)) {
+            let progress = "a value that was read was written more than once, and there are too \
+                            many explanations";
+            return Outcome::Unknown(Exhausted { limit, progress: progress.into() });
+        }
+        attempts += 1;
+
+        chosen.insert(choice.read, writer);
+        let facts = derive_again(history, Ambiguity::Assume(&chosen), Snapshots::AnyAge);
+        let positions = match outcome_of(&facts, weak::check(history, &facts, level, budget)) {
+            Outcome::Violated(positions) => positions,
+            other => return other,
+        };
+        stack.extend(choice_to_blame(&facts, &chosen, &positions));
+        proof.extend(positions);
+    }
+    proof.sort_unstable();
+    proof.dedup();
+    Outcome::Violated(proof)
 }

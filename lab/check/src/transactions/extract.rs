@@ -4,21 +4,22 @@
 //!   exactly if one of its writes was read. Nothing proves that the others took effect, and every
 //!   level is easier to satisfy without them.
 //! - A read saw the write of its value. If several transactions wrote that value, or one wrote the
-//!   initial value, the read is ambiguous. The caller can choose its writer.
+//!   initial value, the read is ambiguous. The caller can choose its writer, or leave it open.
 //! - A list shows the order of its appends, as in Elle: a read of `[1 2]` proves that 1 was
 //!   appended before 2. So all reads of a list must be prefixes of the longest one.
 //!
 //! A read that no write explains is a [`Contradiction`], and violates every level. Examples are the
 //! aborted and the intermediate read (Adya's G1a and G1b), and a value that was never written.
 //!
-//! If values are unique, the cost is linear in the size of the history. Transactions are named by
+//! The cost is linear in the size of the history. Transactions are named by
 //! their positions in the history until the last step, which numbers them for the facts.
 
 use hashbrown::{HashMap, HashSet};
 
 use super::anomaly::{Anomaly, Contradiction, FactsError};
 use super::facts::{
-    AmbiguousRead, AppendOrder, ChosenWriters, Facts, INITIAL, ListRead, Read, ReadId, Snapshots,
+    Ambiguity, AmbiguousRead, AppendOrder, ChosenWriters, Facts, INITIAL, ListRead, OpenRead, Read,
+    ReadId, Snapshots,
 };
 use super::rows::Rows;
 use super::written::{Write, WriteIndex, WriteStatus};
@@ -27,13 +28,20 @@ use crate::history::{AccessKind, History, Value};
 /// No transaction.
 const NONE: u32 = u32::MAX;
 
-/// Derives the facts. An ambiguous read that is not in `chosen` gets its likeliest writer.
-pub(super) fn facts_of(history: &History, chosen: &ChosenWriters) -> Result<Facts, FactsError> {
+/// Derives the facts, with the likeliest writer for each ambiguous read.
+pub(super) fn facts_of(history: &History) -> Result<Facts, FactsError> {
+    facts_with(history, Ambiguity::Assume(&ChosenWriters::default()))
+}
+
+/// Derives the facts. Whether that succeeds does not depend on `ambiguity`.
+pub(super) fn facts_with(history: &History, ambiguity: Ambiguity<'_>) -> Result<Facts, FactsError> {
     let index = WriteIndex::of(history)?;
     let keys = history.keys.len();
     let mut extractor = Extractor {
         history,
-        chosen,
+        ambiguity,
+        repeated: Vec::new(),
+        repeated_index: HashMap::default(),
         own: vec![OwnAccesses::of(NONE); keys],
         lists: vec![ListReads::default(); if index.has_lists() { keys } else { 0 }],
         reads: Vec::with_capacity(history.operations.len()),
@@ -86,7 +94,12 @@ impl OwnAccesses {
 struct Extractor<'a> {
     history: &'a History,
     index: WriteIndex,
-    chosen: &'a ChosenWriters,
+    ambiguity: Ambiguity<'a>,
+    /// The possible writers of each value that has several, ascending. All reads of a value share
+    /// one list, because a copy for each would take quadratic memory.
+    repeated: Vec<Vec<u32>>,
+    /// The index in `repeated`, by key and value.
+    repeated_index: HashMap<(u32, Value), u32, foldhash::fast::FixedState>,
     /// By key.
     own: Vec<OwnAccesses>,
     /// By key. It is empty if the history has no lists.
@@ -159,12 +172,12 @@ impl<'a> Extractor<'a> {
             // - For read committed, W would only add the requirement that W precedes R.
             PossibleWriters::Several(_) if self.reads_initial_both_ways(read) => INITIAL,
             PossibleWriters::Several(writers) => {
-                let writer = match self.chosen.get(&read) {
-                    Some(&writer) => writer,
-                    None => self.likeliest_writer(reader, &writers),
-                };
                 self.ambiguous.push(AmbiguousRead { read, writers });
-                writer
+                let Ambiguity::Assume(chosen) = self.ambiguity else { return Ok(()) };
+                match chosen.get(&read) {
+                    Some(&writer) => writer,
+                    None => self.likeliest_writer(reader, &self.repeated[writers as usize]),
+                }
             }
         };
         self.record_read(reader, key, from);
@@ -197,36 +210,54 @@ impl<'a> Extractor<'a> {
     }
 
     /// The transactions whose write a read of a register may have seen. Fails if there is none.
-    fn possible_writers(&self, read: ReadId) -> Result<PossibleWriters, Contradiction> {
+    fn possible_writers(&mut self, read: ReadId) -> Result<PossibleWriters, Contradiction> {
         let ReadId { reader, key, value } = read;
-        // Nil means that the key was never written, whatever the history's initial value is.
-        let is_initial = value == self.history.initial || value == Value::NIL;
-        let mut possible = if is_initial { Some(PossibleWriters::One(INITIAL)) } else { None };
-        // The anomaly and the writer to report if no write explains the read. If several apply, a
-        // write of another transaction wins over the reader's own. That affects only the report,
-        // because each of these anomalies violates every level.
+        let row = match self.repeated_index.get(&(key, value)) {
+            Some(&row) => row,
+            None => {
+                // Others may see only a transaction's last write of a key, its `Final` one.
+                let writes = self.index.writes_of(key, value);
+                let finals = writes.filter(|write| write.status == WriteStatus::Final);
+                // Nil means that the key was never written, whatever the initial value is.
+                let is_initial = value == self.history.initial || value == Value::NIL;
+                let initial = is_initial.then_some(INITIAL).into_iter();
+                let mut writers = initial.chain(finals.map(|write| write.writer));
+                let (first, second) = match (writers.next(), writers.next()) {
+                    (Some(first), Some(second)) => (first, second),
+                    (Some(only), None) if only != reader => return Ok(PossibleWriters::One(only)),
+                    _ => return Err(self.unexplained(read)),
+                };
+                let mut all: Vec<u32> = [first, second].into_iter().chain(writers).collect();
+                all.reverse();
+                let row = self.repeated.len() as u32;
+                self.repeated.push(all);
+                self.repeated_index.insert((key, value), row);
+                row
+            }
+        };
+        // The reader has not written the key yet, so its own write comes after the read.
+        Ok(match self.repeated[row as usize][..] {
+            [own, other] | [other, own] if own == reader => PossibleWriters::One(other),
+            _ => PossibleWriters::Several(row),
+        })
+    }
+
+    /// The anomaly of a read that no write explains. If several apply, a write of another
+    /// transaction wins over the reader's own. That affects only the report, because each of these
+    /// anomalies violates every level.
+    fn unexplained(&self, ReadId { reader, key, value }: ReadId) -> Contradiction {
         let mut forbidden = None;
         for Write { writer, status, .. } in self.index.writes_of(key, value) {
             if writer == reader {
-                // The reader has not written the key yet, so this write comes after the read.
                 forbidden.get_or_insert((Anomaly::FutureRead, reader));
-                continue;
+            } else if status == WriteStatus::Failed {
+                forbidden = Some((Anomaly::Aborted, writer));
+            } else {
+                forbidden = Some((Anomaly::Intermediate, writer));
             }
-            // Others may see only a transaction's last write of a key, which is its `Final` one.
-            match status {
-                WriteStatus::Overwritten => forbidden = Some((Anomaly::Intermediate, writer)),
-                WriteStatus::Failed => forbidden = Some((Anomaly::Aborted, writer)),
-                WriteStatus::Final => match &mut possible {
-                    Some(possible) => possible.push(writer),
-                    None => possible = Some(PossibleWriters::One(writer)),
-                },
-            }
-        }
-        if let Some(possible) = possible {
-            return Ok(possible);
         }
         let (anomaly, writer) = forbidden.unwrap_or((Anomaly::NeverWritten, reader));
-        Err(Contradiction::new(anomaly, &[reader, writer], key))
+        Contradiction::new(anomaly, &[reader, writer], key)
     }
 
     /// The latest writer that was invoked before the reader completed, because most stores return
@@ -235,10 +266,12 @@ impl<'a> Extractor<'a> {
     fn likeliest_writer(&self, reader: u32, writers: &[u32]) -> u32 {
         let operations = &self.history.operations;
         let completed = operations[reader as usize].completed;
-        let was_invoked =
-            |&writer: &u32| writer != INITIAL && operations[writer as usize].invoked <= completed;
-        // Positions are in the order of invocation, so the greatest is the latest writer.
-        writers.iter().copied().filter(was_invoked).max().unwrap_or(writers[0])
+        // Positions are in the order of invocation, and `INITIAL` is greater than all of them.
+        let invoked = writers.partition_point(|&writer| {
+            writer != INITIAL && operations[writer as usize].invoked <= completed
+        });
+        let mut latest_first = writers[..invoked].iter().rev().chain(writers.iter().rev());
+        *latest_first.find(|&&writer| writer != reader).expect("there are several writers")
     }
 
     /// Notes that `reader` saw the write of `from`. A repetition of its first read of the key adds
@@ -436,7 +469,15 @@ impl<'a> Extractor<'a> {
             lists.push(AppendOrder { key, order, reads, longest_reader });
         }
 
-        let position = self.positions_that_took_effect(&lists);
+        let took_effect = self.took_effect(&lists);
+        let is_open = matches!(self.ambiguity, Ambiguity::LeaveOpen);
+        let open_writers = if is_open { &self.repeated[..] } else { &[] };
+        let mut is_included = took_effect.clone();
+        for &writer in open_writers.iter().flatten().filter(|&&writer| writer != INITIAL) {
+            is_included[writer as usize] = true;
+        }
+        let positions = 0..history.operations.len() as u32;
+        let position: Vec<u32> = positions.filter(|&i| is_included[i as usize]).collect();
         let mut numbers = vec![NONE; history.operations.len()];
         for (number, &at) in (0u32..).zip(&position) {
             numbers[at as usize] = number;
@@ -456,8 +497,16 @@ impl<'a> Extractor<'a> {
             *reader = number_of(*reader);
             read.from = number_of(read.from);
         }
+        let open_reads = if is_open { &self.ambiguous[..] } else { &[] };
+        let open_reads = open_reads.iter().map(|&AmbiguousRead { read, writers }| {
+            (number_of(read.reader), OpenRead { key: read.key, writers })
+        });
         Ok(Facts {
             lists,
+            open_reads: Rows::new(position.len(), open_reads),
+            open_writers: writer_rows(open_writers, number_of),
+            ambiguous_writers: writer_rows(&self.repeated, |position| position),
+            is_optional: position.iter().map(|&i| !took_effect[i as usize]).collect(),
             is_unknown: position.iter().map(|&i| !history.operations[i as usize].is_ok()).collect(),
             writes: written_keys(history, &position),
             reads: Rows::new(position.len(), self.reads.iter().copied()),
@@ -470,8 +519,8 @@ impl<'a> Extractor<'a> {
         })
     }
 
-    /// The positions of the transactions that succeeded or whose writes were read, ascending.
-    fn positions_that_took_effect(&self, lists: &[AppendOrder]) -> Vec<u32> {
+    /// For each position, whether the transaction succeeded or one of its writes was read.
+    fn took_effect(&self, lists: &[AppendOrder]) -> Vec<bool> {
         let mut took_effect: Vec<bool> =
             self.history.operations.iter().map(|operation| operation.is_ok()).collect();
         for (_, read) in &self.reads {
@@ -483,23 +532,22 @@ impl<'a> Extractor<'a> {
         for &writer in lists.iter().flat_map(|list| &list.order) {
             took_effect[writer as usize] = true;
         }
-        (0..took_effect.len() as u32).filter(|&i| took_effect[i as usize]).collect()
+        took_effect
     }
 }
 
-/// The writers that can explain a read. Nearly all reads have one, which needs no allocation.
+/// The writers that can explain a read.
 enum PossibleWriters {
     One(u32),
-    Several(Vec<u32>),
+    /// An index into [`Extractor::repeated`].
+    Several(u32),
 }
 
-impl PossibleWriters {
-    fn push(&mut self, writer: u32) {
-        match self {
-            PossibleWriters::One(first) => *self = PossibleWriters::Several(vec![*first, writer]),
-            PossibleWriters::Several(writers) => writers.push(writer),
-        }
-    }
+/// A table with a row for each list of positions, each position replaced by `name`.
+fn writer_rows(lists: &[Vec<u32>], name: impl Fn(u32) -> u32 + Copy) -> Rows<u32> {
+    let rows = (0u32..).zip(lists);
+    let pairs = rows.flat_map(|(row, list)| list.iter().map(move |&writer| (row, name(writer))));
+    Rows::new(lists.len(), pairs)
 }
 
 /// For each of the transactions at `positions`, the keys that it wrote, ascending and each once.

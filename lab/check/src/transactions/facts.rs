@@ -60,13 +60,29 @@ pub(super) struct ReadId {
 }
 
 /// A read of a value that several transactions wrote, or that one wrote and that is also the
-/// initial value. The facts assume one of these writers, and `explore` tries the others if the
-/// assumption leads to a violation.
-#[derive(Clone, Debug)]
+/// initial value.
+#[derive(Clone, Copy, Debug)]
 pub(super) struct AmbiguousRead {
     pub(super) read: ReadId,
-    /// The positions of the possible writers. One of them may be [`INITIAL`].
-    pub(super) writers: Vec<u32>,
+    /// The row of [`Facts::ambiguous_writers`] that has the writers of the value.
+    pub(super) writers: u32,
+}
+
+/// An ambiguous read whose writer is left to the search.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct OpenRead {
+    pub(super) key: u32,
+    /// The row of [`Facts::open_writers`] that has the writers of the value.
+    pub(super) writers: u32,
+}
+
+/// What the facts say about the writer of an ambiguous read.
+#[derive(Clone, Copy)]
+pub(super) enum Ambiguity<'a> {
+    /// It is the chosen writer if there is one, and otherwise the likeliest.
+    Assume(&'a ChosenWriters),
+    /// Nothing. The read is in [`Facts::open_reads`] instead of [`Facts::reads`].
+    LeaveOpen,
 }
 
 /// For some ambiguous reads, the position of the writer that they are assumed to have seen.
@@ -81,7 +97,7 @@ pub(super) enum Snapshots {
     FollowSession,
 }
 
-/// The facts of one history, with one assumed writer for each `AmbiguousRead`.
+/// The facts of one history.
 #[derive(Debug)]
 pub(super) struct Facts {
     /// The position of each transaction.
@@ -89,6 +105,9 @@ pub(super) struct Facts {
     /// For each transaction, whether its outcome is unknown. Such a transaction is here because one
     /// of its writes was read, and it may have taken effect after later ones of its process.
     pub(super) is_unknown: Vec<bool>,
+    /// For each transaction, whether it is here only because an open read may have seen it. Its
+    /// outcome is unknown, so nothing must follow it. If it did not take effect, it can come last.
+    pub(super) is_optional: Vec<bool>,
     /// The reads of each transaction, without those of its own writes.
     pub(super) reads: Rows<Read>,
     /// The keys that each transaction wrote or appended to, ascending for the search in `wrote`.
@@ -101,8 +120,15 @@ pub(super) struct Facts {
     /// writes. Any other wrong read prevents the facts from being derived. This one is kept,
     /// because read committed allows it and must still be judged. It names positions.
     pub(super) unrepeatable: Option<Contradiction>,
-    /// The reads whose writer in `reads` is only an assumption.
+    /// The ambiguous reads, in the order of their readers.
     pub(super) ambiguous: Vec<AmbiguousRead>,
+    /// For each value of an ambiguous read, the ascending positions of its writers. These may
+    /// include [`INITIAL`], and the reader itself, which cannot have seen its own later write.
+    pub(super) ambiguous_writers: Rows<u32>,
+    /// The ambiguous reads of each transaction, if they were left open.
+    pub(super) open_reads: Rows<OpenRead>,
+    /// The same as `ambiguous_writers` with transaction numbers, if the reads were left open.
+    pub(super) open_writers: Rows<u32>,
     /// The caller's option for snapshot isolation. It is kept here because every step needs it.
     pub(super) snapshots: Snapshots,
 }
@@ -131,7 +157,14 @@ impl Facts {
     pub(super) fn reads_only_lists(&self) -> bool {
         let is_list = self.list_keys();
         let mut reads = (0..self.len() as u32).flat_map(|reader| self.reads.row(reader));
-        reads.all(|read| is_list[read.key as usize])
+        self.ambiguous.is_empty() && reads.all(|read| is_list[read.key as usize])
+    }
+
+    /// The ambiguous reads of the transaction at a position.
+    pub(super) fn ambiguous_reads_of(&self, position: u32) -> &[AmbiguousRead] {
+        let rest =
+            &self.ambiguous[self.ambiguous.partition_point(|it| it.read.reader < position)..];
+        &rest[..rest.partition_point(|it| it.read.reader == position)]
     }
 
     pub(super) fn wrote(&self, transaction: u32, key: u32) -> bool {
@@ -159,8 +192,18 @@ impl Facts {
     /// earlier transaction of that process whose outcome is known. If a process ran A, B and C, and
     /// B timed out, the pairs are (A, B) and (A, C).
     pub(super) fn visit_session_order(&self, history: &History, visit: &mut dyn FnMut(u32, u32)) {
+        self.visit_session_order_among(history, |_| true, visit);
+    }
+
+    /// The same, as if only the transactions existed for which `counts` is true.
+    pub(super) fn visit_session_order_among(
+        &self,
+        history: &History,
+        counts: impl Fn(u32) -> bool,
+        visit: &mut dyn FnMut(u32, u32),
+    ) {
         let mut last_of_process = vec![None; history.processes.len()];
-        for transaction in 0..self.len() as u32 {
+        for transaction in (0..self.len() as u32).filter(|&one| counts(one)) {
             let process = self.operation(history, transaction).process;
             let last = &mut last_of_process[process.0 as usize];
             if let Some(predecessor) = *last {

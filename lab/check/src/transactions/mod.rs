@@ -24,8 +24,8 @@
 //!    several transactions wrote:
 //!    - `weak` (with `atomic` and `causes`) decides read committed, read atomic and causal
 //!      consistency without a search;
-//!    - `search` (with `timely`, `precedence`, `schedule` and `order`) decides snapshot isolation,
-//!      serializability and the stronger levels.
+//!    - `search` (with `timely`, `precedence`, `schedule`, `faults` and `solver`) decides snapshot
+//!      isolation, serializability and the stronger levels.
 //! 3. `piece` reduces a violation to a *piece*: a few transactions that still violate the level.
 //! 4. `relations` and `telling_cycle` find the cycle among those, and `anomaly` names it.
 //! 5. `words`, `contradiction` and `phrases` write the sentence, and `brief` the summary.
@@ -41,6 +41,7 @@ mod edges;
 mod explore;
 mod extract;
 mod facts;
+mod faults;
 mod matrix;
 mod order;
 mod phrases;
@@ -50,7 +51,9 @@ mod relations;
 mod rows;
 mod schedule;
 mod search;
+mod sequence;
 mod short_cycle;
+mod solver;
 mod telling_cycle;
 mod timely;
 mod topological;
@@ -58,6 +61,8 @@ pub(crate) mod uncommitted;
 mod weak;
 mod words;
 mod written;
+
+use std::sync::Arc;
 
 use crate::budget::Budget;
 use crate::describe::sentence;
@@ -69,7 +74,7 @@ pub(crate) use anomaly::Anomaly;
 use anomaly::{Contradiction, FactsError};
 use explore::{Outcome, explore, violates, violates_with};
 use extract::facts_of;
-use facts::{ChosenWriters, Facts, Snapshots};
+use facts::{Facts, Snapshots};
 use piece::Piece;
 pub(crate) use words::step;
 
@@ -79,30 +84,28 @@ pub(crate) const ALGORITHM: &str = "dependencies";
 /// Judges strong session snapshot isolation (Daudjee and Salem 2006): snapshot isolation in which a
 /// transaction takes its snapshot after the previous transaction of its process has committed.
 pub(crate) fn session_snapshot_isolation(history: &History, budget: &Budget<'_>) -> Verdict {
-    let mut judge = Judge::new(history, budget);
-    // Without facts, the verdict is the same for both variants of snapshot isolation.
-    if let Ok(facts) = &mut judge.facts {
-        facts.snapshots = Snapshots::FollowSession;
-    }
+    let facts =
+        facts_of(history).map(|facts| Facts { snapshots: Snapshots::FollowSession, ..facts });
+    let mut judge = Judge { history, budget: *budget, facts: Arc::new(facts), pieces: Vec::new() };
     judge.level(Property::SnapshotIsolation)
 }
 
 /// Checks the levels of one history of transactions, one by one.
+#[derive(Clone)]
 pub(crate) struct Judge<'a, 'b> {
     history: &'a History,
-    budget: Budget<'b>,
+    /// The budget of each level.
+    pub(crate) budget: Budget<'b>,
     /// The write that each read saw, or the reason why that cannot be determined.
-    facts: Result<Facts, FactsError>,
+    facts: Arc<Result<Facts, FactsError>>,
     /// Small parts of the history that violated the levels judged so far.
     pieces: Vec<Piece>,
 }
 
 impl<'a, 'b> Judge<'a, 'b> {
-    /// Finds the write that each read saw, which all levels need. The budget applies to each level.
+    /// Finds the write that each read saw, which all levels need.
     pub(crate) fn new(history: &'a History, budget: &Budget<'b>) -> Judge<'a, 'b> {
-        // No writers are chosen yet: a read of a value that several transactions wrote is assumed
-        // to have seen the likeliest one. `explore` tries the others.
-        let facts = facts_of(history, &ChosenWriters::default());
+        let facts = Arc::new(facts_of(history));
         Judge { history, budget: *budget, facts, pieces: Vec::new() }
     }
 
@@ -114,7 +117,7 @@ impl<'a, 'b> Judge<'a, 'b> {
                 "the history records no real time, only the order inside each process".to_string();
             return Verdict::Unknown(Exhausted { limit: Limit::NoSharedClock, progress });
         }
-        let facts = match &self.facts {
+        let facts = match &*self.facts {
             Ok(facts) => facts,
             // No write explains some read, which violates every level.
             Err(FactsError::Contradiction(found)) => {
@@ -177,7 +180,7 @@ impl<'a, 'b> Judge<'a, 'b> {
     /// and keeps it for later levels.
     fn evidence_of_piece(&mut self, piece: Piece, level: Property) -> Evidence {
         // The default is never used: without facts, `level` returns before it builds a piece.
-        let snapshots = self.facts.as_ref().map_or(Snapshots::AnyAge, |facts| facts.snapshots);
+        let snapshots = (*self.facts).as_ref().map_or(Snapshots::AnyAge, |facts| facts.snapshots);
         let mut violates_level =
             |part: &History| violates_with(part, level, snapshots, &self.budget);
         // The violation is proved already, but the piece may not show it alone, or not within the
@@ -209,7 +212,7 @@ impl<'a, 'b> Judge<'a, 'b> {
     ) -> Option<(String, Vec<Edge>)> {
         // The same steps as in `level`: reads that are wrong by themselves need no cycle, so they
         // come first.
-        let facts = match facts_of(&piece.history, &ChosenWriters::default()) {
+        let facts = match facts_of(&piece.history) {
             Ok(facts) => Facts { snapshots, ..facts },
             Err(FactsError::Contradiction(found)) => {
                 return Some((self.describe_in_whole(piece, &found), Vec::new()));

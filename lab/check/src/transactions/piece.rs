@@ -33,6 +33,10 @@ const WORK_PER_TRANSACTION: usize = 4;
 /// the violation.
 const ROUNDS_MAX: usize = 4;
 
+/// The most writers of repeated values that a piece takes in at once. A value may have been written
+/// thousands of times, and so many transactions would explain nothing to a person.
+const OTHER_WRITERS_MAX: usize = 256;
+
 /// A piece of this size is not reduced a second time. The longest of the common anomalies has four
 /// transactions: the long fork, in which two readers see two writes in different orders.
 const SMALL_ENOUGH: usize = 4;
@@ -64,7 +68,7 @@ impl Piece {
         let mut keep = keep.to_vec();
         for _ in 0..ROUNDS_MAX {
             let (piece, other_writers) = Piece::exactly(history, &keep);
-            if other_writers.is_empty() {
+            if other_writers.is_empty() || other_writers.len() > OTHER_WRITERS_MAX {
                 return piece;
             }
             keep.extend(other_writers);
@@ -89,7 +93,8 @@ impl Piece {
         // Find all writes, in the whole history, of the values that the piece read. A failed write
         // cannot be the source of a read, so removing it must not erase the value.
         let mut counts = values_read(&part.operations);
-        let mut written_inside: Vec<(Key, Value)> = Vec::new();
+        let mut written_inside: HashSet<(Key, Value), foldhash::fast::FixedState> =
+            HashSet::default();
         let mut written_outside: Vec<(u32, Key, Value)> = Vec::new();
         for (position, operation) in (0u32..).zip(&history.operations) {
             if operation.outcome == Outcome::Failed {
@@ -99,7 +104,7 @@ impl Piece {
                 let Some(count) = counts.get_mut(&(key, value)) else { continue };
                 *count += 1;
                 match keep.binary_search(&position) {
-                    Ok(_) => written_inside.push((key, value)),
+                    Ok(_) => _ = written_inside.insert((key, value)),
                     Err(_) => written_outside.push((position, key, value)),
                 }
             }
@@ -293,15 +298,12 @@ pub(super) fn with_sources(facts: &Facts, transactions: Vec<u32>) -> Vec<u32> {
     // assumes, and the others if the read is ambiguous. `INITIAL` stands for the initial value,
     // which needs no writer. The writers' own reads may be erased, so their sources are not added.
     for &transaction in &transactions {
-        let position = facts.position[transaction as usize];
-        for read in facts.reads.row(transaction) {
-            if read.from != INITIAL {
-                needed.insert(read.from);
-            }
-            for ambiguous in &facts.ambiguous {
-                if ambiguous.read.reader == position && ambiguous.read.key == read.key {
-                    positions.extend(ambiguous.writers.iter().filter(|&&one| one != INITIAL));
-                }
+        let reads = facts.reads.row(transaction).iter();
+        needed.extend(reads.map(|read| read.from).filter(|&from| from != INITIAL));
+        for ambiguous in facts.ambiguous_reads_of(facts.position[transaction as usize]) {
+            let writers = facts.ambiguous_writers.row(ambiguous.writers);
+            if positions.len() + writers.len() <= OTHER_WRITERS_MAX {
+                positions.extend(writers.iter().filter(|&&one| one != INITIAL));
             }
         }
     }
@@ -324,7 +326,7 @@ pub(super) fn with_sources(facts: &Facts, transactions: Vec<u32>) -> Vec<u32> {
 /// Adds the readers of the needed transactions of unknown outcome. Such a transaction is known to
 /// have taken effect only if one of its writes was read, so a piece without a reader ignores it.
 fn add_readers_of_unknown(facts: &Facts, needed: &mut TransactionSet) {
-    let unknown: Vec<u32> =
+    let unknown: TransactionSet =
         needed.iter().copied().filter(|&one| facts.is_unknown[one as usize]).collect();
     if unknown.is_empty() {
         return;

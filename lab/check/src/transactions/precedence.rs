@@ -8,6 +8,9 @@
 //! isolation forbids (Cerone and Gotsman 2016), and one search serves both levels. For example,
 //! write skew is two anti-dependencies in a row: a cycle with one node each, but not with two.
 //!
+//! For a weaker level, the graph is that of *prefix consistency*, which implies the level: snapshot
+//! isolation in which writers of one key may overlap.
+//!
 //! Where many transactions precede many others, a helper between them reduces the number of edges
 //! from the product to the sum. So the graph is linear in the size of the history.
 
@@ -23,7 +26,33 @@ pub(super) struct PrecedenceGraph {
     /// Each edge as `(earlier, later)`.
     pub(super) edges: Vec<(u32, u32)>,
     pub(super) shape: Shape,
+    /// Whether two writers of a register may overlap.
+    pub(super) allows_overlap: bool,
     transactions: u32,
+    /// For each transaction, whether it respects real time, and whether it respects the order of
+    /// its session. Either is empty if no transaction does.
+    in_time: Vec<bool>,
+    in_session: Vec<bool>,
+}
+
+/// An order that the search respects although the level does not require it. Only the marked
+/// transactions must respect it, among themselves.
+#[derive(Clone, Copy)]
+pub(super) enum Assumption<'a> {
+    Nothing,
+    RealTime(&'a [bool]),
+    Sessions(&'a [bool]),
+}
+
+/// Whether a level needs no search if each read shows which write it saw.
+pub(super) fn is_weak(level: Property) -> bool {
+    matches!(level, Property::ReadCommitted | Property::ReadAtomic | Property::Causal)
+}
+
+/// Whether a level orders the transactions of each process. Linearizability has real time instead.
+pub(super) fn requires_sessions(facts: &Facts, level: Property) -> bool {
+    matches!(level, Property::Sequential | Property::Causal)
+        || facts.snapshots == Snapshots::FollowSession
 }
 
 /// Which nodes a transaction has.
@@ -57,25 +86,42 @@ pub(super) fn register_reads(facts: &Facts) -> Rows<RegisterRead> {
 }
 
 impl PrecedenceGraph {
-    /// Builds the graph for a level. `timely` marks the transactions that must respect real time:
-    /// each follows the marked ones that completed before it was invoked. If it is `None`, real
-    /// time is ignored. `reads` and `writers` have a row for each key.
+    /// Builds the graph for a level. `reads` has a row for each key.
     pub(super) fn of(
         history: &History,
         facts: &Facts,
         level: Property,
-        timely: Option<&[bool]>,
+        assumption: Assumption<'_>,
         reads: &Rows<RegisterRead>,
-        writers: &Rows<u32>,
     ) -> PrecedenceGraph {
-        let shape =
-            if level == Property::SnapshotIsolation { Shape::Snapshot } else { Shape::Serial };
+        let writers = facts.writers_by_key();
+        let in_time = match assumption {
+            _ if level == Property::Linearizable => vec![true; facts.len()],
+            Assumption::RealTime(marks) => marks.to_vec(),
+            _ => Vec::new(),
+        };
+        let in_session = match assumption {
+            _ if requires_sessions(facts, level) => vec![true; facts.len()],
+            Assumption::Sessions(marks) => marks.to_vec(),
+            _ => Vec::new(),
+        };
+        let allows_overlap = is_weak(level);
+        let has_snapshots = allows_overlap || level == Property::SnapshotIsolation;
+        let shape = if has_snapshots { Shape::Snapshot } else { Shape::Serial };
         let transactions = facts.len() as u32;
         let nodes = match shape {
             Shape::Serial => transactions,
             Shape::Snapshot => 2 * transactions,
         };
-        let mut graph = PrecedenceGraph { nodes, edges: Vec::new(), shape, transactions };
+        let mut graph = PrecedenceGraph {
+            nodes,
+            edges: Vec::new(),
+            shape,
+            allows_overlap,
+            transactions,
+            in_time: Vec::new(),
+            in_session: Vec::new(),
+        };
         // A transaction starts before it commits.
         if shape == Shape::Snapshot {
             for transaction in 0..transactions {
@@ -100,19 +146,39 @@ impl PrecedenceGraph {
             }
         }
 
-        // A session is the sequence of one process's transactions. Sequential consistency and the
-        // session variant of snapshot isolation require that order. Linearizability has real time
-        // instead.
-        let has_sessions =
-            level == Property::Sequential || facts.snapshots == Snapshots::FollowSession;
-        if has_sessions {
+        if !in_session.is_empty() {
             let mut add = |earlier, later| graph.add_dependency(earlier, later);
-            facts.visit_session_order(history, &mut add);
+            facts.visit_session_order_among(history, |one| in_session[one as usize], &mut add);
         }
-        if let Some(timely) = timely {
-            graph.add_real_time(history, facts, timely);
+        if !in_time.is_empty() {
+            graph.add_real_time(history, facts, &in_time);
         }
-        graph
+        PrecedenceGraph { in_time, in_session, ..graph }
+    }
+
+    /// Whether the edges of real time or of a session put the commit of `earlier` before the start
+    /// of `later`.
+    pub(super) fn orders(
+        &self,
+        history: &History,
+        facts: &Facts,
+        earlier: u32,
+        later: u32,
+    ) -> bool {
+        let has_both =
+            |marks: &[bool]| !marks.is_empty() && marks[earlier as usize] && marks[later as usize];
+        // Transactions are numbered in the order of invocation.
+        if earlier >= later || facts.is_unknown[earlier as usize] {
+            return false;
+        }
+        let (first, second) = (facts.operation(history, earlier), facts.operation(history, later));
+        (has_both(&self.in_time) && first.completed < second.invoked)
+            || (has_both(&self.in_session) && first.process == second.process)
+    }
+
+    /// The transactions of some nodes, without the helpers.
+    pub(super) fn transactions_of(&self, nodes: &[u32]) -> Vec<u32> {
+        nodes.iter().filter_map(|&node| self.transaction(node)).collect()
     }
 
     /// The node at which a transaction reads.
@@ -221,6 +287,9 @@ impl PrecedenceGraph {
         if reads[0].from == INITIAL {
             let readers: Vec<u32> = readers.collect();
             self.add_all_anti_dependencies(&readers, writers, &is_writer);
+            return;
+        }
+        if self.allows_overlap {
             return;
         }
         // A transaction that read this version and wrote the key has replaced it directly, because

@@ -19,7 +19,7 @@ use super::facts::{Facts, INITIAL};
 use super::precedence::{PrecedenceGraph, RegisterRead, Shape};
 use super::rows::Rows;
 use super::topological::UNPLACED;
-use crate::history::{History, NEVER, Time};
+use crate::history::{Clock, History, NEVER, Time};
 
 /// Nodes with their estimated times. The earliest comes out first.
 type Queue = BinaryHeap<Reverse<(Time, u32)>>;
@@ -49,7 +49,8 @@ enum Phase {
 }
 
 struct Scheduler<'a> {
-    history: &'a History,
+    /// The estimated times at which each transaction starts and commits.
+    times: Vec<[Time; 2]>,
     facts: &'a Facts,
     graph: &'a PrecedenceGraph,
     /// The sorted reads of each register.
@@ -112,7 +113,7 @@ impl<'a> Scheduler<'a> {
             blocked: Queue::new(),
         };
         Scheduler {
-            history,
+            times: estimated_times(history, facts),
             facts,
             graph,
             reads,
@@ -134,19 +135,13 @@ impl<'a> Scheduler<'a> {
         Some((transaction, phase))
     }
 
-    /// A node's entry in a queue. Most stores take the snapshot soon after the invocation, and
-    /// commit just before the reply. A transaction without a reply has only the time of its
-    /// invocation. A helper node does nothing, so it goes first.
+    /// A node's entry in a queue. A helper node does nothing, so it goes first.
     fn entry(&self, node: u32) -> Reverse<(Time, u32)> {
         let Some((transaction, phase)) = self.phase(node) else {
             return Reverse((Time::MIN, node));
         };
-        let operation = self.facts.operation(self.history, transaction);
-        if phase == Phase::Start || operation.completed == NEVER {
-            Reverse((operation.invoked, node))
-        } else {
-            Reverse((operation.completed, node))
-        }
+        let [start, commit] = self.times[transaction as usize];
+        Reverse((if phase == Phase::Start { start } else { commit }, node))
     }
 
     /// The earliest node that is not blocked, or else the earliest that is. `None` means that all
@@ -157,8 +152,13 @@ impl<'a> Scheduler<'a> {
     /// stays in the queue of its key, from which `wake` returns it to `ready`.
     fn next_node(&mut self, places: &[u32]) -> Option<u32> {
         while let Some(entry) = self.ready.pop() {
-            let Reverse((_, node)) = entry;
+            let Reverse((time, node)) = entry;
             if places[node as usize] != UNPLACED {
+                continue;
+            }
+            // A transaction that may not have happened comes after even the blocked ones.
+            if time == NEVER {
+                self.ever_blocked.push(entry);
                 continue;
             }
             let Some(key) = self.blocking_key(node) else { return Some(node) };
@@ -218,7 +218,7 @@ impl<'a> Scheduler<'a> {
         for &key in facts.writes.row(transaction) {
             let state = &mut self.keys[key as usize];
             if phase == Phase::Start {
-                state.is_locked = true;
+                state.is_locked = !self.graph.allows_overlap;
                 continue;
             }
             state.writer = transaction;
@@ -252,6 +252,37 @@ impl<'a> Scheduler<'a> {
         let mut blocked = std::mem::take(&mut self.keys[key as usize].blocked);
         self.ready.append(&mut blocked);
     }
+}
+
+/// The times at which each transaction probably started and committed.
+fn estimated_times(history: &History, facts: &Facts) -> Vec<[Time; 2]> {
+    let operations = || (0..facts.len() as u32).map(|one| facts.operation(history, one));
+    let mut lengths = vec![0; history.processes.len()];
+    for operation in operations() {
+        lengths[operation.process.0 as usize] += 1;
+    }
+    // A file without times may list one session after another. All sessions then probably ran
+    // during the whole test, each at a constant pace.
+    let runs = history.operations.chunk_by(|one, next| one.process == next.process).count();
+    let is_listed_by_session = history.clock == Clock::PerProcess && runs <= lengths.len();
+    let mut indexes = vec![0; lengths.len()];
+    let mut times = Vec::with_capacity(facts.len());
+    for (operation, &is_optional) in operations().zip(&facts.is_optional) {
+        let process = operation.process.0 as usize;
+        indexes[process] += 1;
+        times.push(if is_optional {
+            [NEVER; 2]
+        } else if is_listed_by_session {
+            [indexes[process] * facts.len() as Time / (lengths[process] + 1); 2]
+        } else if operation.completed == NEVER {
+            [operation.invoked; 2]
+        } else {
+            // Most stores take the snapshot soon after the invocation, and commit just before the
+            // reply.
+            [operation.invoked, operation.completed]
+        });
+    }
+    times
 }
 
 /// How many of a register's sorted reads saw the write of `from`.

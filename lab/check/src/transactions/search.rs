@@ -3,30 +3,47 @@
 //!
 //! The order of writes to a register is unknown, which makes the problem NP-complete (Biswas and
 //! Enea 2019). The search is our own, and exponential at worst. It starts from a good guess
-//! (`schedule`) that respects the certain edges (`precedence`), and repairs only what is wrong:
+//! (`schedule`) that respects the certain edges (`precedence`), and repairs only its `faults`:
 //!
-//! - If W1 writes x, R reads that value, and the order is W1 W2 R with another write W2 of x, then
-//!   W2 must move either before W1 or after R.
+//! - R read x=1, but the last write before it is W's x=2. Then either R must precede W, or a write
+//!   of x=1 must lie between them. If the value was written several times, any of those will do.
 //! - Under snapshot isolation, if two writers of one key overlap, either must commit before the
 //!   other starts.
 //!
-//! Either situation is a *fault*. Each repair adds one of two edges to the graph, and `order` moves
-//! the nodes accordingly. Taking the first edge is a *choice*. If that edge would close a cycle,
-//! the second is *forced*. If the second would too, the search undoes the latest choice that the
-//! cycles depend on, and forces its alternative (backjumping). If they depend on no choice, no
-//! order exists, and the transactions on those cycles are the proof.
+//! The possible *repairs* of a fault form a clause, which every valid order satisfies. The `solver`
+//! keeps these clauses and what follows from them. If they contradict one another, no order exists,
+//! and their transactions are the proof.
 
-use std::collections::BinaryHeap;
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+use smallvec::SmallVec;
 
 use super::facts::{Facts, INITIAL};
-use super::order::{BlockingPath, Order};
-use super::precedence::{PrecedenceGraph, RegisterRead, Shape, register_reads};
+use super::faults::{Execution, Fault, Source};
+use super::order::{Edge, Order};
+use super::precedence::{Assumption, PrecedenceGraph, Shape, register_reads};
 use super::rows::Rows;
 use super::schedule::schedule;
+use super::sequence::GAP;
 use super::short_cycle;
+use super::solver::{Literal, Refutation, Solver};
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
 use crate::history::History;
 use crate::verdict::{Limit, Property};
+
+/// A value may have thousands of writers, and a near one is nearly always right. So a fault gets
+/// this many repairs at first, and twice as many more whenever all have failed.
+const FIRST_REPAIRS: usize = 4;
+
+/// So many writers of a value are examined for the cost of one step.
+const WRITERS_PER_STEP: usize = 8;
+
+/// A write of unknown outcome is tried after the answered writes within this many places.
+const UNKNOWN_WRITE_PLACES: u64 = 64;
+
+/// Estimates of the memory that the graph, the order and the execution need for a node and an edge.
+const NODE_BYTES: usize = 64;
+const EDGE_BYTES: usize = 24;
 
 /// The result of judging a level. Transactions are named by their numbers in the [`Facts`], which
 /// say whose write each read saw.
@@ -35,347 +52,211 @@ pub(super) enum SearchOutcome {
     Order(Vec<u32>),
     /// Transactions that contradict each other, in any order.
     Contradiction(Vec<u32>),
-    /// The budget ran out. The number says how far the check got, for the report.
+    /// The budget ran out. The number says how many transactions the check had got past.
     Exhausted(Limit, usize),
 }
 
-/// Two nodes as `(earlier, later)`.
-type Edge = (u32, u32);
-
-/// Why the search added an edge.
-enum Reason {
-    /// It is the first of two edges that repair a fault among `transactions`.
-    Choice { alternative: Edge, transactions: [u32; 3] },
-    /// Its alternative led to this conflict.
-    Forced(Conflict),
+/// One way to remove a fault: all of these edges must be added.
+struct Repair {
+    edges: SmallVec<Edge, 2>,
+    /// The transaction that this repair is about. It differs between the repairs of one fault.
+    subject: u32,
 }
 
-/// Why an edge is impossible: the fault that it should repair, and the cycles that it leads to.
-struct Conflict {
-    /// The transactions of those faults and cycles. They become the proof if no order exists.
-    transactions: Vec<u32>,
-    /// The edges on those cycles that the search added, as indexes into `Search::reasons`. Only
-    /// these edges can be undone.
-    added_edges: Vec<u32>,
+/// Some repairs of one fault, as a clause of the solver.
+struct RepairClause {
+    number: u32,
+    repairs: Vec<(Literal, Repair)>,
+    /// The literal that some other repair is needed. The fault's next clause applies if it is true.
+    rest: Option<Literal>,
 }
 
-/// Why the search ended without an order.
-enum Stop {
-    Contradiction(Vec<u32>),
-    Exhausted(Limit),
-}
-
-struct Search<'a, 'b> {
+struct Search<'a> {
+    history: &'a History,
     facts: &'a Facts,
     graph: &'a PrecedenceGraph,
-    budget: &'a Budget<'b>,
-    /// The reads of each register. The rows of lists are empty.
-    reads: Rows<RegisterRead>,
-    /// The writers of each key.
-    writers: Rows<u32>,
-    order: Order,
-    /// The reason for each added edge, by its index in `order`.
-    reasons: Vec<Reason>,
-    /// How many choices were made, including those that were undone.
-    choices: usize,
-    /// How many faults were repaired. The number of edges does not show a repair, because a
-    /// backjump may remove as many as it adds.
-    repairs: usize,
-    /// The value of `order.steps`, the work done so far, at which the budget is checked next.
-    next_budget_check: u64,
+    solver: Solver,
+    /// The clauses of each fault that has occurred.
+    clauses: HashMap<Fault, Vec<RepairClause>, FixedState>,
+    /// The work of choosing repairs.
+    steps: u64,
 }
 
-/// Looks for an order that satisfies the level, and real time among the transactions that are
-/// marked in `timely`. With `None`, real time orders no transactions.
+/// Looks for an order that satisfies the level and the assumption. The ambiguous reads of `facts`
+/// must be [open](Facts::open_reads). For a weak level, a contradiction does not refute the level.
 pub(super) fn search(
     history: &History,
     facts: &Facts,
     level: Property,
-    timely: Option<&[bool]>,
+    assumption: Assumption<'_>,
     budget: &Budget<'_>,
 ) -> SearchOutcome {
     let reads = register_reads(facts);
-    let writers = facts.writers_by_key();
-    let graph = PrecedenceGraph::of(history, facts, level, timely, &reads, &writers);
+    let graph = PrecedenceGraph::of(history, facts, level, assumption, &reads);
+    let graph_bytes = graph.nodes as usize * NODE_BYTES + graph.edges.len() * EDGE_BYTES;
+    if graph_bytes > budget.memory_max {
+        return SearchOutcome::Exhausted(Limit::Memory, 0);
+    }
     let first_guess = |successors: &Rows<u32>, predecessors: &Rows<u32>| {
         schedule(history, facts, &graph, &reads, successors, predecessors)
     };
     let order = match Order::new(graph.nodes, &graph.edges, first_guess) {
         Ok(order) => order,
-        // The certain edges alone have a cycle, so no choice can help.
-        Err(cyclic) => return SearchOutcome::Contradiction(transactions_on_cycle(&graph, &cyclic)),
+        // The certain edges alone have a cycle, so no repair can help.
+        Err(cyclic) => {
+            let is_transaction = |node: u32| graph.transaction(node).is_some();
+            let cycle = short_cycle::shortest(graph.nodes, &graph.edges, &cyclic, is_transaction);
+            return SearchOutcome::Contradiction(graph.transactions_of(&cycle));
+        }
     };
-    let mut search = Search {
-        facts,
-        graph: &graph,
-        budget,
-        reads,
-        writers,
-        order,
-        reasons: Vec::new(),
-        choices: 0,
-        repairs: 0,
-        next_budget_check: STEPS_BETWEEN_LOOKS,
-    };
-    match search.run() {
-        // Under snapshot isolation transactions overlap, so there is no single order of
-        // transactions to show.
-        Ok(()) if graph.shape == Shape::Snapshot => SearchOutcome::Order(Vec::new()),
-        Ok(()) => {
-            let mut order: Vec<u32> = (0..facts.len() as u32).collect();
-            search.sort_by_commit(&mut order);
-            SearchOutcome::Order(order)
-        }
-        Err(Stop::Contradiction(transactions)) => SearchOutcome::Contradiction(transactions),
-        Err(Stop::Exhausted(limit)) => SearchOutcome::Exhausted(limit, search.choices),
-    }
-}
-
-/// The transactions on a short cycle among the nodes `cyclic`, which lie on or between cycles.
-/// Helper nodes, which only bundle edges, belong to no transaction and are left out.
-fn transactions_on_cycle(graph: &PrecedenceGraph, cyclic: &[u32]) -> Vec<u32> {
-    let is_transaction = |node: u32| graph.transaction(node).is_some();
-    let cycle = short_cycle::shortest(graph.nodes, &graph.edges, cyclic, is_transaction);
-    cycle.iter().filter_map(|&node| graph.transaction(node)).collect()
-}
-
-/// The keys that must be checked against the current order: a stack that holds each key once.
-struct PendingKeys {
-    stack: Vec<u32>,
-    is_pending: Vec<bool>,
-}
-
-impl PendingKeys {
-    /// Every key is pending at first. The stack is reversed so that key 0 is checked first.
-    fn all(keys: usize) -> PendingKeys {
-        PendingKeys { stack: (0..keys as u32).rev().collect(), is_pending: vec![true; keys] }
-    }
-
-    fn push(&mut self, key: u32) {
-        if !self.is_pending[key as usize] {
-            self.is_pending[key as usize] = true;
-            self.stack.push(key);
-        }
-    }
-
-    fn pop(&mut self) -> Option<u32> {
-        let key = self.stack.pop()?;
-        self.is_pending[key as usize] = false;
-        Some(key)
-    }
-}
-
-impl Search<'_, '_> {
-    /// Repairs the order until no key has a fault.
-    fn run(&mut self) -> Result<(), Stop> {
-        let mut pending = PendingKeys::all(self.facts.keys);
-        let mut writer_index = vec![0u32; self.facts.len()];
-        while let Some(key) = pending.pop() {
-            let repairs_before = self.repairs;
-            self.repair_key(key, &mut writer_index)?;
-            // A key is free of faults only after a pass without repairs, for two reasons. The pass
-            // sorts the writers once, and each repair can make that order outdated. And a repair
-            // that backjumps only changes an earlier choice, so its own fault may remain.
-            if self.repairs != repairs_before {
-                pending.push(key);
+    let solver = Solver::new(order);
+    let mut search =
+        Search { history, facts, graph: &graph, solver, clauses: HashMap::default(), steps: 0 };
+    let mut execution = Execution::new(facts, &graph);
+    let mut next_check = STEPS_BETWEEN_LOOKS;
+    while let Some(fault) = execution.first_fault(&mut search.solver.order) {
+        // The first execution of each node is no search, and so is free.
+        let repeated = execution.steps - execution.executed.len() as u64;
+        let steps = search.steps + search.solver.steps() + repeated;
+        if steps >= next_check {
+            next_check = steps + STEPS_BETWEEN_LOOKS;
+            let passed = execution.executed.len() * facts.len() / graph.nodes as usize;
+            if let Some(limit) = budget.over(steps, graph_bytes + search.solver.bytes) {
+                return SearchOutcome::Exhausted(limit, passed);
             }
-            // A transaction that moved may now cause a fault at any key that it accesses.
-            for node in std::mem::take(&mut self.order.moved) {
-                // A helper node accesses no key.
-                let Some(transaction) = self.graph.transaction(node) else { continue };
-                for read in self.facts.reads.row(transaction) {
-                    pending.push(read.key);
-                }
-                for &written in self.facts.writes.row(transaction) {
-                    pending.push(written);
-                }
-            }
+            budget.watcher.progress(level.title(), passed as u64, facts.len() as u64);
         }
-        Ok(())
+        if let Err(Refutation(nodes)) = search.repair(fault) {
+            let mut transactions = graph.transactions_of(&nodes);
+            transactions.sort_unstable();
+            transactions.dedup();
+            return SearchOutcome::Contradiction(transactions);
+        }
+    }
+    match graph.shape {
+        // Transactions overlap, so there is no single order of them to show.
+        Shape::Snapshot => SearchOutcome::Order(Vec::new()),
+        Shape::Serial => SearchOutcome::Order(graph.transactions_of(&execution.executed)),
+    }
+}
+
+impl Search<'_> {
+    /// Takes one step towards the repair of a fault. The fault may remain after a conflict.
+    fn repair(&mut self, fault: Fault) -> Result<(), Refutation> {
+        let mut clauses = self.clauses.remove(&fault).unwrap_or_default();
+        let has_failed = |clause: &&RepairClause| {
+            clause.rest.is_some_and(|rest| self.solver.value(rest) == Some(true))
+        };
+        let index = clauses.iter().take_while(has_failed).count();
+        if index == clauses.len() {
+            clauses.push(self.next_clause(fault, &clauses));
+        }
+
+        let RepairClause { number, ref repairs, rest } = clauses[index];
+        let is_unset = |literal: &Literal| self.solver.value(*literal).is_none();
+        let possible = repairs.iter().filter(|(literal, _)| is_unset(literal));
+        let cheapest = possible.min_by_key(|(_, repair)| self.cost(fault, repair));
+        let preferred = cheapest.map(|(literal, _)| *literal).or(rest.filter(is_unset));
+        self.steps += repairs.len() as u64;
+        self.clauses.insert(fault, clauses);
+        self.solver.satisfy(number, preferred)
     }
 
-    fn sort_by_commit(&self, transactions: &mut [u32]) {
-        transactions.sort_unstable_by_key(|&one| self.order.place(self.graph.commit(one)));
+    /// The clause with the cheapest repairs of a fault that are not in its `earlier` clauses.
+    fn next_clause(&mut self, fault: Fault, earlier: &[RepairClause]) -> RepairClause {
+        let tried = earlier.iter().flat_map(|clause| &clause.repairs);
+        let mut tried: Vec<u32> = tried.map(|(_, repair)| repair.subject).collect();
+        tried.sort_unstable();
+        let mut repairs = self.repairs(fault);
+        repairs.retain(|repair| tried.binary_search(&repair.subject).is_err());
+        self.steps += repairs.len() as u64;
+        let count = FIRST_REPAIRS << earlier.len();
+        let rest = (repairs.len() > count).then(|| self.solver.new_literal());
+        if rest.is_some() {
+            repairs.select_nth_unstable_by_key(count, |repair| self.cost(fault, repair));
+            repairs.truncate(count);
+        }
+
+        let mut involved = match fault {
+            Fault::Read { reader, seen, .. } => vec![reader, seen],
+            Fault::Overlap { first, second } => vec![first, second],
+        };
+        involved.retain(|&transaction| transaction != INITIAL);
+        involved.extend(repairs.iter().map(|repair| repair.subject));
+        let nodes = involved.into_iter().map(|one| self.graph.start(one)).collect();
+
+        let repairs: Vec<(Literal, Repair)> =
+            repairs.into_iter().map(|repair| (self.literal(&repair), repair)).collect();
+        let mut literals: Vec<Literal> = repairs.iter().map(|(literal, _)| *literal).collect();
+        literals.extend(rest);
+        literals.extend(earlier.last().and_then(|clause| clause.rest).map(|rest| !rest));
+        RepairClause { number: self.solver.add_clause(literals, nodes), repairs, rest }
     }
 
-    /// Makes one pass over the writes and reads of a key. `writer_index` is scratch space, with an
-    /// entry for each transaction.
-    fn repair_key(&mut self, key: u32, writer_index: &mut [u32]) -> Result<(), Stop> {
-        // Both kinds of fault need two writers, because a read of the initial value is never a
-        // fault (see below).
-        if self.writers.row(key).len() < 2 {
-            return Ok(());
-        }
-        let mut writers = self.writers.row(key).to_vec();
-        self.sort_by_commit(&mut writers);
-        if self.graph.shape == Shape::Snapshot {
-            // Neighbours suffice: if each writer commits before the next starts, no two overlap.
-            for pair in writers.windows(2) {
-                self.separate_writers(pair[0], pair[1])?;
-            }
-        }
+    /// The literal that is true if a repair is made.
+    fn literal(&mut self, repair: &Repair) -> Literal {
+        let first = self.solver.precedes(repair.edges[0]);
+        let Some(&second) = repair.edges.get(1) else { return first };
+        let second = self.solver.precedes(second);
+        self.solver.both([first, second])
+    }
 
-        for (index, &writer) in (0u32..).zip(&writers) {
-            writer_index[writer as usize] = index;
+    /// All repairs of a fault that the certain edges do not plainly rule out.
+    fn repairs(&mut self, fault: Fault) -> Vec<Repair> {
+        let Search { history, facts, graph, .. } = *self;
+        let follows = |earlier: u32, later: u32| (graph.commit(earlier), graph.start(later));
+        let single = |edge: Edge, subject: u32| Repair { edges: SmallVec::from([edge]), subject };
+        let (reader, seen, source) = match fault {
+            Fault::Read { reader, seen, source } => (reader, seen, source),
+            Fault::Overlap { first, second } => {
+                let orders = [(first, second), (second, first)];
+                return orders.map(|(one, other)| single(follows(one, other), one)).into();
+            }
+        };
+        let writers = match &source {
+            Source::Writer(writer) => std::slice::from_ref(writer),
+            Source::OneOf(row) => facts.open_writers.row(*row),
+        };
+        self.steps += (writers.len() / WRITERS_PER_STEP) as u64;
+
+        // The initial value precedes every transaction.
+        let is_certain = |earlier: u32, later: u32| {
+            earlier == INITIAL || (later != INITIAL && graph.orders(history, facts, earlier, later))
+        };
+        let mut repairs = Vec::new();
+        if !is_certain(seen, reader) {
+            repairs.push(single((graph.start(reader), graph.commit(seen)), seen));
         }
-        // For a list this loop does nothing. Its reads show the order of its appends, so the graph
-        // has their edges already.
-        for at in 0..self.reads.row(key).len() {
-            let RegisterRead { from, reader } = self.reads.row(key)[at];
-            // The graph has put readers of the initial value before all writers already.
-            if from == INITIAL {
+        for &writer in writers {
+            if writer == reader || is_certain(writer, seen) || is_certain(reader, writer) {
                 continue;
             }
-            // The reader saw the write of `from`. If any writer lies between those two, then so
-            // does the writer that comes right after `from`, so only that one is tested. The
-            // reader's own write does not count, because it follows the read.
-            let later_writers = &writers[writer_index[from as usize] as usize + 1..];
-            if let Some(&next) = later_writers.iter().find(|&&writer| writer != reader) {
-                self.clear_read(from, next, reader)?;
+            // `seen` must commit before `writer` even starts, unless writers may overlap. Both
+            // edges cannot be certain, or the read would have no fault.
+            let mut edges = SmallVec::new();
+            if !is_certain(seen, writer) {
+                let later =
+                    if graph.allows_overlap { graph.commit(writer) } else { graph.start(writer) };
+                edges.push((graph.commit(seen), later));
             }
-        }
-        Ok(())
-    }
-
-    /// Under snapshot isolation two writers of one key must not overlap, or one update is lost.
-    fn separate_writers(&mut self, first: u32, second: u32) -> Result<(), Stop> {
-        let graph = self.graph;
-        let overlap = self.order.place(graph.commit(first)) > self.order.place(graph.start(second));
-        if !overlap {
-            return Ok(());
-        }
-        let in_commit_order = (graph.commit(first), graph.start(second));
-        let reversed = (graph.commit(second), graph.start(first));
-        // Keeping the order of the commits is tried first. This fault has only two transactions, so
-        // one is repeated to fill the array.
-        self.add_either(in_commit_order, reversed, [first, second, first])
-    }
-
-    /// Moves the writer `other` away if it lies between `from` and `reader`, which would then have
-    /// read the value of `other`.
-    fn clear_read(&mut self, from: u32, other: u32, reader: u32) -> Result<(), Stop> {
-        let graph = self.graph;
-        let written_at = self.order.place(graph.commit(from));
-        let replaced_at = self.order.place(graph.commit(other));
-        let read_at = self.order.place(graph.start(reader));
-        let lies_between = written_at < replaced_at && replaced_at < read_at;
-        if !lies_between {
-            return Ok(());
-        }
-        // `other` must commit before `from` even starts, because writers of one key must not
-        // overlap.
-        let before_write = (graph.commit(other), graph.start(from));
-        let after_read = (graph.start(reader), graph.commit(other));
-        let transactions = [from, other, reader];
-        // Try the shorter move first, because it disturbs less of the order.
-        if read_at - replaced_at <= replaced_at - written_at {
-            self.add_either(after_read, before_write, transactions)
-        } else {
-            self.add_either(before_write, after_read, transactions)
-        }
-    }
-
-    /// Adds one of the two edges that repair a fault among `transactions`, if possible the first.
-    fn add_either(
-        &mut self,
-        preferred: Edge,
-        alternative: Edge,
-        transactions: [u32; 3],
-    ) -> Result<(), Stop> {
-        self.check_budget()?;
-        self.repairs += 1;
-        match self.order.add(preferred.0, preferred.1) {
-            Ok(()) => {
-                self.choices += 1;
-                self.reasons.push(Reason::Choice { alternative, transactions });
-                Ok(())
+            if source != Source::Writer(writer) && !is_certain(writer, reader) {
+                edges.push(follows(writer, reader));
             }
-            Err(path) => {
-                let mut conflict =
-                    Conflict { transactions: transactions.to_vec(), added_edges: Vec::new() };
-                self.blame(&mut conflict, path);
-                self.force(alternative, conflict)
-            }
+            repairs.push(Repair { edges, subject: writer });
         }
+        repairs
     }
 
-    /// Adds the second edge of a fault, after `conflict` has ruled out the first. If this edge
-    /// closes a cycle too, an earlier choice was wrong. That choice is undone, and its alternative
-    /// is forced instead, which may again fail.
-    fn force(&mut self, mut edge: Edge, mut conflict: Conflict) -> Result<(), Stop> {
-        loop {
-            self.check_budget()?;
-            let Err(path) = self.order.add(edge.0, edge.1) else { break };
-            self.blame(&mut conflict, path);
-            edge = self.backjump(&mut conflict)?;
+    /// An estimate of how much a repair disturbs the order.
+    fn cost(&self, fault: Fault, repair: &Repair) -> u64 {
+        // A write that may not have happened starts at the end of the order, so its place means
+        // nothing. It is likely to be the source if it was invoked at about the time of the read.
+        if let Fault::Read { reader, seen, .. } = fault
+            && repair.subject != seen
+            && self.facts.is_optional[repair.subject as usize]
+        {
+            return (UNKNOWN_WRITE_PLACES + u64::from(reader.abs_diff(repair.subject))) * GAP;
         }
-        // Conflicts are merged into later ones, so duplicates would multiply.
-        sort_and_dedup(&mut conflict.transactions);
-        sort_and_dedup(&mut conflict.added_edges);
-        self.reasons.push(Reason::Forced(conflict));
-        Ok(())
+        repair.edges.iter().map(|&edge| self.solver.order.distance(edge)).sum()
     }
-
-    /// Adds to a conflict the path that made an edge impossible.
-    fn blame(&self, conflict: &mut Conflict, path: BlockingPath) {
-        let transactions = path.nodes.iter().filter_map(|&node| self.graph.transaction(node));
-        conflict.transactions.extend(transactions);
-        conflict.added_edges.extend(path.added_edges);
-    }
-
-    /// Undoes the latest choice that a conflict depends on, with all edges that were added after
-    /// it, and returns its alternative. The rest of the conflict is the reason for that
-    /// alternative.
-    fn backjump(&mut self, conflict: &mut Conflict) -> Result<Edge, Stop> {
-        // The causes of a forced edge are older than that edge. So if the edges are examined newest
-        // first, the first choice that appears is the latest one that the conflict depends on.
-        let mut newest_first: BinaryHeap<u32> = std::mem::take(&mut conflict.added_edges).into();
-        let mut previous = None;
-        while let Some(edge) = newest_first.pop() {
-            // Duplicates leave the heap one after the other.
-            if previous == Some(edge) {
-                continue;
-            }
-            previous = Some(edge);
-            match &self.reasons[edge as usize] {
-                // A forced edge has no alternative left, so the blame passes to its causes.
-                Reason::Forced(causes) => {
-                    conflict.transactions.extend(&causes.transactions);
-                    newest_first.extend(&causes.added_edges);
-                }
-                &Reason::Choice { alternative, transactions } => {
-                    conflict.transactions.extend(transactions);
-                    // The older edges remain as the reason for the alternative. The heap may still
-                    // hold duplicates of the undone edge, whose index is about to be reused.
-                    conflict.added_edges = newest_first.into_vec();
-                    conflict.added_edges.retain(|&other| other != edge);
-                    self.reasons.truncate(edge as usize);
-                    // No node moves back: an order that respects more edges also respects fewer.
-                    self.order.roll_back_to(edge);
-                    return Ok(alternative);
-                }
-            }
-        }
-        // The conflict depends on no choice, so every order has it.
-        sort_and_dedup(&mut conflict.transactions);
-        Err(Stop::Contradiction(std::mem::take(&mut conflict.transactions)))
-    }
-
-    /// Checks the budget, but only at intervals, because that may read a clock.
-    fn check_budget(&mut self) -> Result<(), Stop> {
-        if self.order.steps < self.next_budget_check {
-            return Ok(());
-        }
-        self.next_budget_check = self.order.steps + STEPS_BETWEEN_LOOKS;
-        // The 0 is the memory in use, which this search does not count.
-        match self.budget.over(self.order.steps, 0) {
-            Some(limit) => Err(Stop::Exhausted(limit)),
-            None => Ok(()),
-        }
-    }
-}
-
-fn sort_and_dedup(numbers: &mut Vec<u32>) {
-    numbers.sort_unstable();
-    numbers.dedup();
 }

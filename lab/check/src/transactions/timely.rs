@@ -1,50 +1,51 @@
-//! Speeds up the `search` for an order of transactions by assuming real time, for levels that do
-//! not require it.
+//! Speeds up the `search` for an order of transactions by assuming real time or the order of
+//! sessions, for levels that do not require it.
 //!
 //! An order that also respects real time satisfies the level, and is found much sooner: most stores
-//! commit in the order of time, and only concurrent transactions are left to order. A transaction
-//! is *timely* while real time is assumed for it, and is *let off* when that assumption is dropped.
+//! commit in the order of time, and only concurrent transactions are left to order. Without times,
+//! the order within each process helps in the same way. A transaction is *let off* when the
+//! assumption is dropped for it.
 //!
 //! For example, R is invoked after W2 has replaced W1's value, but still reads W1's value.
 //! Serializability allows that, so R is let off, and all others stay timely. Such stale readers are
 //! let off from the start. If the search still finds a contradiction, its transactions are let off
-//! too, and the search is tried again. A contradiction is reported only if it needs no real time.
+//! too, and the search is tried again. A contradiction is reported only if it needs no assumption.
 //!
-//! This heuristic is our own. It costs a limited number of searches with a part of the budget each.
-//! If none decides, the search runs without real time and with the whole budget.
+//! This heuristic is our own. It costs a few searches with a part of the budget each. If none
+//! decides, the search runs without an assumption and with the whole budget.
 
 use super::facts::{Facts, INITIAL, Read};
 use super::piece::{Piece, with_sources};
+use super::precedence::{Assumption, requires_sessions};
 use super::search::{SearchOutcome, search};
 use crate::budget::Budget;
 use crate::history::{Clock, History, Time};
 use crate::verdict::Property;
 
-/// Fewer transactions are searched without real time, because repeated tries would cost more than
-/// they save. The exact number affects only how the time is spent.
+/// Fewer transactions are searched without an assumption, because repeated tries would cost more
+/// than they save. The exact number affects only how the time is spent.
 const TRANSACTIONS_MIN: usize = 32;
 
-/// How often transactions are let off. More tries help a history with many stale reads, and delay
-/// the search without real time.
-const TRIES_MAX: usize = 200;
+/// How often the search is tried with one kind of assumption. Each try builds the graph again, so
+/// their number must not grow with the history.
+const TRIES_MAX: u64 = 8;
 
-/// How many transactions all tries together may look at. Each try builds the whole graph again, so
-/// a long history gets fewer tries.
-const WORK_MAX: usize = 8_000_000;
+/// The first try gets the budget's steps divided by this, and the others divided by `TRIES_MAX`.
+const FIRST_TRY_DIVISOR: u64 = 2;
 
-/// Each try gets the budget's steps divided by this. A try that needs more is no shortcut.
-const TRY_BUDGET_DIVISOR: u64 = 16;
+/// A store that contradicts the assumption this often probably violates the level too. A short
+/// search without the assumption then finds that sooner than the remaining tries.
+const TRIES_BEFORE_DOUBT: u64 = 2;
 
 /// Strict serializability, which is `Property::Linearizable`, gets the budget's steps divided by
 /// this. If they do not suffice, the caller turns to the general search for a linearization.
 const STRICT_BUDGET_DIVISOR: u64 = 4;
 
-/// Says whether a small history certainly violates a level. It must not assume real time itself.
+/// Says whether a small history certainly violates a level. It must make no assumption itself.
 pub(super) type PieceCheck = fn(&History, Property, &Budget<'_>) -> bool;
 
-/// Looks for an order that satisfies a level, with real time where that is required or helps.
-/// `piece_check` judges the transactions of a contradiction by themselves. Without it, real time is
-/// used only if the level requires it.
+/// Looks for an order that satisfies a level, with an assumption where that helps. `piece_check`
+/// judges the transactions of a contradiction by themselves. Without it, nothing is assumed.
 pub(super) fn find(
     history: &History,
     facts: &Facts,
@@ -52,52 +53,91 @@ pub(super) fn find(
     budget: &Budget<'_>,
     piece_check: Option<PieceCheck>,
 ) -> SearchOutcome {
-    // This level requires real time, so nobody is let off.
     if level == Property::Linearizable {
         let share = Budget { steps_max: budget.steps_max / STRICT_BUDGET_DIVISOR, ..*budget };
-        return search(history, facts, level, Some(&vec![true; facts.len()]), &share);
+        return search(history, facts, level, Assumption::Nothing, &share);
     }
-    // Without a shared clock, the times of different processes cannot be compared. And real time is
-    // not needed if all reads are of lists, the keys to which values are appended. Such a read
-    // shows the order of the appends, so hardly anything is left to search.
-    let time_helps = facts.len() >= TRANSACTIONS_MIN
-        && history.clock == Clock::Shared
-        && !facts.reads_only_lists();
-    let violates = match piece_check {
-        Some(violates) if time_helps => violates,
-        _ => return search(history, facts, level, None, budget),
-    };
+    // A read of a list shows the order of its appends, so hardly anything is left to search.
+    if let Some(violates) = piece_check
+        && facts.len() >= TRANSACTIONS_MIN
+        && !facts.reads_only_lists()
+    {
+        let tries = Tries { history, facts, level, budget, violates };
+        if history.clock == Clock::Shared
+            && let Some(outcome) =
+                tries.run(without_stale_reads(history, facts), |marks| Assumption::RealTime(marks))
+        {
+            return outcome;
+        }
+        if !requires_sessions(facts, level)
+            && let Some(outcome) =
+                tries.run(vec![true; facts.len()], |marks| Assumption::Sessions(marks))
+        {
+            return outcome;
+        }
+    }
+    search(history, facts, level, Assumption::Nothing, budget)
+}
 
-    let mut timely = without_stale_reads(history, facts);
-    // Even the longest history gets a second try, after some transactions were let off.
-    let tries = (WORK_MAX / facts.len()).clamp(2, TRIES_MAX);
-    let share = Budget { steps_max: budget.steps_max / TRY_BUDGET_DIVISOR, ..*budget };
-    for _ in 0..tries {
-        let transactions = match search(history, facts, level, Some(&timely), &share) {
-            SearchOutcome::Contradiction(transactions) => transactions,
-            found @ SearchOutcome::Order(_) => return found,
-            // There is no contradiction to say whom to let off, so another try would only repeat
-            // this one.
-            SearchOutcome::Exhausted(..) => break,
-        };
-        // A contradiction that is only due to the assumed real time would be a false violation.
-        // Real time played no part if all of its transactions were let off already.
-        let may_need_time = transactions.iter().any(|&one| timely[one as usize]);
-        if !may_need_time {
-            return SearchOutcome::Contradiction(transactions);
+struct Tries<'a> {
+    history: &'a History,
+    facts: &'a Facts,
+    level: Property,
+    budget: &'a Budget<'a>,
+    violates: PieceCheck,
+}
+
+impl Tries<'_> {
+    /// Searches with an assumption for the `marked` transactions, and lets off more of them after
+    /// each failure. Returns `None` if that does not decide the level.
+    fn run(
+        &self,
+        mut marked: Vec<bool>,
+        assume: fn(&[bool]) -> Assumption<'_>,
+    ) -> Option<SearchOutcome> {
+        let Tries { history, facts, level, budget, violates } = *self;
+        for number in 0..TRIES_MAX {
+            let divisor = if number == 0 { FIRST_TRY_DIVISOR } else { TRIES_MAX };
+            let share = Budget { steps_max: budget.steps_max / divisor, ..*budget };
+            if number == TRIES_BEFORE_DOUBT {
+                let short = Budget { steps_max: share.steps_max / TRIES_MAX, ..share };
+                match search(history, facts, level, Assumption::Nothing, &short) {
+                    SearchOutcome::Exhausted(..) => {}
+                    decided => return Some(decided),
+                }
+            }
+            let transactions = match search(history, facts, level, assume(&marked), &share) {
+                SearchOutcome::Contradiction(transactions) => transactions,
+                found @ SearchOutcome::Order(_) => return Some(found),
+                // No contradiction says whom to let off, so another try would repeat this one.
+                SearchOutcome::Exhausted(..) => return None,
+            };
+            // A contradiction that is only due to the assumption would be a false violation. The
+            // assumption played no part if all of its transactions were let off already.
+            if !transactions.iter().any(|&one| marked[one as usize]) {
+                return Some(SearchOutcome::Contradiction(transactions));
+            }
+            // The contradiction is also real if its transactions violate the level as a piece. The
+            // piece needs the writers that they read from, or their reads would be erased from it.
+            let piece = Piece::of(history, &with_sources(facts, transactions.clone()));
+            if violates(&piece.history, level, budget) {
+                return Some(SearchOutcome::Contradiction(transactions));
+            }
+            // The usual cause is a store that serves read-only transactions from an old snapshot.
+            // All of them are let off at once, because a long history has many such contradictions.
+            let reads_only = |one: u32| facts.writes.row(one).is_empty();
+            if transactions.iter().any(|&one| marked[one as usize] && reads_only(one)) {
+                for (transaction, is_marked) in (0..).zip(&mut marked) {
+                    *is_marked &= !reads_only(transaction);
+                }
+            } else {
+                for transaction in transactions {
+                    marked[transaction as usize] = false;
+                }
+            }
         }
-        // The contradiction is also real if its transactions violate the level as a piece. The
-        // piece needs the writers that they read from, or their reads would be erased from it.
-        let piece = Piece::of(history, &with_sources(facts, transactions.clone()));
-        if violates(&piece.history, level, budget) {
-            return SearchOutcome::Contradiction(transactions);
-        }
-        // The assumption may be to blame, so the next try does without it for these transactions.
-        for transaction in transactions {
-            timely[transaction as usize] = false;
-        }
+        None
     }
-    search(history, facts, level, None, budget)
 }
 
 /// For each transaction, whether none of its reads is stale. A read is stale if another write of

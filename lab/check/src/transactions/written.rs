@@ -60,9 +60,11 @@ impl WriteIndex {
         }
         let keys = history.keys.len();
         let count = history.operations.len();
+        // About half of the accesses are writes. Growing the table would cost as much as filling it.
+        let writes = (0..count as u32).map(|at| history.accesses(at).len()).sum::<usize>() / 2;
         let mut index = WriteIndex {
-            writes: Vec::with_capacity(count),
-            heads: HashMap::with_capacity_and_hasher(count, foldhash::fast::FixedState::default()),
+            writes: Vec::with_capacity(writes),
+            heads: HashMap::with_capacity_and_hasher(writes, foldhash::fast::FixedState::default()),
             is_list: vec![false; keys],
         };
         let mut is_register = vec![false; keys];

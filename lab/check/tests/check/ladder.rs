@@ -49,7 +49,7 @@ fn an_etcd_read_that_goes_back_breaks_monotonic_reads() {
     assert!(evidence.operations.contains(&2) && evidence.operations.contains(&3), "{evidence:?}");
 }
 
-/// The evidence on a key names operations of that key, also if its search ran out of memory. Each
+/// The evidence on a key names operations of that key, also if its search ran out of steps. Each
 /// key is checked as a history of its own, so the positions in its evidence must be translated back
 /// to those of the whole history.
 #[test]
@@ -62,10 +62,10 @@ fn evidence_on_a_key_stays_in_that_key() {
 {"process":0,"f":"write","key":"y","value":2,"start":8,"end":9}
 "#;
     let history = history(text);
-    // The key y needs the search, because the value 2 is written twice, and 100 bytes are too few
-    // for that. Its verdict on linearizability is then implied by a violation of a weaker level.
+    // The key y needs the search, because the value 2 is written twice, and it gets no steps for
+    // that. Its verdict on linearizability is then implied by a violation of a weaker level.
     let report =
-        synod_check::check(&history, Wanted::All, &Budget { memory_max: 100, ..Budget::default() });
+        synod_check::check(&history, Wanted::All, &Budget { steps_max: 0, ..Budget::default() });
     let key = &report.keys[0];
     assert!(key.findings[0].algorithm.starts_with("implied by"), "{key:?}");
     for finding in &key.findings {

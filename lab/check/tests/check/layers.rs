@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 /// The top-level modules. Each may import only from those before it.
-const ORDER: [&str; 36] = [
+const ORDER: [&str; 37] = [
     "names",
     "interned",
     "model_kind",
@@ -11,6 +11,7 @@ const ORDER: [&str; 36] = [
     "etcd",
     "history",
     "sort",
+    "vector_clock",
     "budget",
     "property",
     "verdict",

@@ -8,6 +8,7 @@ mod common;
 mod definitions;
 mod doubts;
 mod etcd_replies;
+mod faulty_stores;
 mod histories;
 mod imports;
 mod ladder;
