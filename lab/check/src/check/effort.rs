@@ -24,7 +24,7 @@ const SHORT_HISTORY_MAX: usize = 2_000;
 
 /// A quick round has this many steps for each level, and some more for each operation.
 const QUICK_STEPS: u64 = 1_000_000;
-const QUICK_STEPS_PER_OPERATION: u64 = 100;
+const QUICK_STEPS_PER_OPERATION: u64 = 250;
 
 /// The levels that a round judges, unless they are decided.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -140,10 +140,20 @@ impl Reader {
         name: &str,
         sink: &mut dyn FnMut(History),
     ) -> Result<(), ImportError> {
+        self.read_boxed(Box::new(input), name, sink)
+    }
+
+    /// This is not generic, so the parsers are compiled once, and optimized as this crate is.
+    /// Otherwise they would be compiled with the caller, which may be optimized for size.
+    fn read_boxed<'a>(
+        &self,
+        mut rest: Box<dyn BufRead + 'a>,
+        name: &str,
+        sink: &mut dyn FnMut(History),
+    ) -> Result<(), ImportError> {
         // An input has up to three layers: gzip, an encoding, and the format. Each can be detected
         // only after the layer around it is removed, so the head is read again each time. A stream
         // cannot be rewound, so the head that was read is chained before the rest.
-        let mut rest: Box<dyn BufRead + '_> = Box::new(input);
         let mut head = read_head(&mut rest)?;
         if gzip::recognizes(&head) {
             rest = Box::new(gzip::decompressed(Cursor::new(head).chain(rest)));

@@ -71,6 +71,9 @@ struct Shortage {
     used: u32,
 }
 
+/// The lists of shortages with which one configuration has failed.
+type Failures = Vec<Box<[Shortage]>>;
+
 /// A configuration on the stack. Its lists are at the ends of those of the searcher.
 struct Frame {
     stage: u32,
@@ -105,8 +108,8 @@ struct Searcher<'a> {
     order: Vec<Placed>,
     /// How many of each of the plan's timeouts are in `order`.
     used: Vec<u32>,
-    /// The configurations that have failed, each with the lists of shortages that made it fail.
-    failed: HashMap<Box<[u32]>, Vec<Box<[Shortage]>>, FixedState>,
+    /// The configurations that have failed.
+    failed: HashMap<Box<[u32]>, Failures, FixedState>,
     failed_bytes: usize,
     /// Scratch space for a key of `failed`.
     key: Vec<u32>,
@@ -456,9 +459,8 @@ impl<'a> Searcher<'a> {
     }
 
     fn memory(&self) -> usize {
-        type Failure = (Box<[u32]>, Vec<Box<[Shortage]>>);
         self.failed_bytes
-            + growing_table_bytes::<Failure>(self.failed.capacity())
+            + growing_table_bytes::<(Box<[u32]>, Failures)>(self.failed.capacity())
             + self.stack.capacity() * size_of::<Frame>()
             + self.pending.capacity() * size_of::<Pending>()
             + self.moves.capacity() * size_of::<Move>()

@@ -35,6 +35,7 @@
 
 pub(crate) mod anomaly;
 mod atomic;
+mod candidates;
 mod causes;
 mod contradiction;
 mod edges;

@@ -31,7 +31,7 @@ pub(super) struct PrecedenceGraph {
     transactions: u32,
     /// For each transaction, whether it respects real time, and whether it respects the order of
     /// its session. Either is empty if no transaction does.
-    in_time: Vec<bool>,
+    pub(super) in_time: Vec<bool>,
     in_session: Vec<bool>,
 }
 

@@ -18,6 +18,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 
+use super::candidates::Candidates;
 use super::facts::{Facts, INITIAL};
 use super::faults::{Execution, Fault, Source};
 use super::order::{Edge, Order};
@@ -75,6 +76,7 @@ struct Search<'a> {
     history: &'a History,
     facts: &'a Facts,
     graph: &'a PrecedenceGraph,
+    candidates: Candidates<'a>,
     solver: Solver,
     /// The clauses of each fault that has occurred.
     clauses: HashMap<Fault, Vec<RepairClause>, FixedState>,
@@ -110,8 +112,16 @@ pub(super) fn search(
         }
     };
     let solver = Solver::new(order);
-    let mut search =
-        Search { history, facts, graph: &graph, solver, clauses: HashMap::default(), steps: 0 };
+    let candidates = Candidates::new(history, facts, &graph.in_time);
+    let mut search = Search {
+        history,
+        facts,
+        graph: &graph,
+        candidates,
+        solver,
+        clauses: HashMap::default(),
+        steps: 0,
+    };
     let mut execution = Execution::new(facts, &graph);
     let mut next_check = STEPS_BETWEEN_LOOKS;
     while let Some(fault) = execution.first_fault(&mut search.solver.order) {
@@ -213,9 +223,9 @@ impl Search<'_> {
                 return orders.map(|(one, other)| single(follows(one, other), one)).into();
             }
         };
-        let writers = match &source {
-            Source::Writer(writer) => std::slice::from_ref(writer),
-            Source::OneOf(row) => facts.open_writers.row(*row),
+        let writers = match source {
+            Source::Writer(writer) => vec![writer],
+            Source::OneOf(row) => self.candidates.between(row, seen, reader),
         };
         self.steps += (writers.len() / WRITERS_PER_STEP) as u64;
 
@@ -227,7 +237,7 @@ impl Search<'_> {
         if !is_certain(seen, reader) {
             repairs.push(single((graph.start(reader), graph.commit(seen)), seen));
         }
-        for &writer in writers {
+        for writer in writers {
             if writer == reader || is_certain(writer, seen) || is_certain(reader, writer) {
                 continue;
             }

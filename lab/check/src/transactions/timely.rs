@@ -33,8 +33,8 @@ const TRIES_MAX: u64 = 8;
 /// The first try gets the budget's steps divided by this, and the others divided by `TRIES_MAX`.
 const FIRST_TRY_DIVISOR: u64 = 2;
 
-/// A store that contradicts the assumption this often probably violates the level too. A short
-/// search without the assumption then finds that sooner than the remaining tries.
+/// A store that contradicts the assumption this often probably does so throughout. So the search
+/// without an assumption comes next, with as many steps as the first try.
 const TRIES_BEFORE_DOUBT: u64 = 2;
 
 /// Strict serializability, which is `Property::Linearizable`, gets the budget's steps divided by
@@ -62,7 +62,7 @@ pub(super) fn find(
         && facts.len() >= TRANSACTIONS_MIN
         && !facts.reads_only_lists()
     {
-        let tries = Tries { history, facts, level, budget, violates };
+        let mut tries = Tries { history, facts, level, budget, violates, has_doubted: false };
         if history.clock == Clock::Shared
             && let Some(outcome) =
                 tries.run(without_stale_reads(history, facts), |marks| Assumption::RealTime(marks))
@@ -85,23 +85,25 @@ struct Tries<'a> {
     level: Property,
     budget: &'a Budget<'a>,
     violates: PieceCheck,
+    /// Whether the search without an assumption has been tried.
+    has_doubted: bool,
 }
 
 impl Tries<'_> {
     /// Searches with an assumption for the `marked` transactions, and lets off more of them after
     /// each failure. Returns `None` if that does not decide the level.
     fn run(
-        &self,
+        &mut self,
         mut marked: Vec<bool>,
         assume: fn(&[bool]) -> Assumption<'_>,
     ) -> Option<SearchOutcome> {
-        let Tries { history, facts, level, budget, violates } = *self;
+        let Tries { history, facts, level, budget, violates, .. } = *self;
         for number in 0..TRIES_MAX {
             let divisor = if number == 0 { FIRST_TRY_DIVISOR } else { TRIES_MAX };
             let share = Budget { steps_max: budget.steps_max / divisor, ..*budget };
-            if number == TRIES_BEFORE_DOUBT {
-                let short = Budget { steps_max: share.steps_max / TRIES_MAX, ..share };
-                match search(history, facts, level, Assumption::Nothing, &short) {
+            if number == TRIES_BEFORE_DOUBT && !std::mem::replace(&mut self.has_doubted, true) {
+                let share = Budget { steps_max: budget.steps_max / FIRST_TRY_DIVISOR, ..*budget };
+                match search(history, facts, level, Assumption::Nothing, &share) {
                     SearchOutcome::Exhausted(..) => {}
                     decided => return Some(decided),
                 }

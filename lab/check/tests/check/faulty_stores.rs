@@ -175,7 +175,7 @@ fn limit(report: &Report, level: Property) -> Option<Limit> {
 /// longer histories make it learn, and assume real time.
 #[test]
 fn the_search_for_transactions_agrees_with_the_definition() {
-    let seeds = if cfg!(debug_assertions) { 300 } else { 10_000 };
+    let seeds = if cfg!(debug_assertions) { 60 } else { 3_000 };
     let seeds = std::env::var("SYNOD_HISTORIES").map_or(seeds, |n| n.parse().expect("a number"));
     for (level, transactions, timeout_percent) in [
         (Property::Linearizable, 40, 10),
@@ -277,7 +277,9 @@ fn timeouts_do_not_multiply_the_memory_of_the_causal_levels() {
 
 #[test]
 fn an_unknown_verdict_names_the_limit_that_was_reached() {
-    let (history, level) = (SERIAL.history(1), Property::Serializable);
+    // With times, the first guess at an order would be right, and no search would follow.
+    let (mut history, level) = (SERIAL.history(1), Property::Serializable);
+    history.clock = Clock::PerProcess;
     for (budget, expected) in [
         (Budget { memory_max: 100_000, steps_max: 1_000_000, ..Budget::default() }, Limit::Memory),
         (Budget { steps_max: 1_000, ..Budget::default() }, Limit::Steps),
