@@ -160,6 +160,24 @@ fn can_finish(
     })
 }
 
+/// Lets a third of the reads return the value of any write of their key.
+fn spoil_reads(all: &mut [Transaction], random: &mut Random) {
+    let writes: Vec<(usize, usize)> = all.iter().flat_map(|one| one.writes.clone()).collect();
+    for read in all.iter_mut().flat_map(|one| &mut one.reads) {
+        let of_key: Vec<_> = writes.iter().filter(|write| write.0 == read.0).collect();
+        if !of_key.is_empty() && random.below(3) == 0 {
+            *read = *of_key[random.below(of_key.len())];
+        }
+    }
+}
+
+/// The completions are erased too, because they would give the search a perfect first guess.
+fn without_times(mut history: History) -> History {
+    history.clock = Clock::PerProcess;
+    history.operations.iter_mut().for_each(|operation| operation.completed = operation.invoked);
+    history
+}
+
 fn require(history: &History, level: Property) -> Report {
     check(history, Wanted::Required(&[level]), &Budget::default())
 }
@@ -188,7 +206,11 @@ fn the_search_for_transactions_agrees_with_the_definition() {
             let (keys, values, lag) = (3, [3, 6, 0][seed as usize % 3], 3 + seed as usize % 8);
             let store =
                 Store { transactions, clients: 3, keys, values, lag, timeout_percent, ..SERIAL };
-            let all = store.run(seed);
+            let mut all = store.run(seed);
+            // A lag alone seldom violates the levels that ignore time and sessions.
+            if level >= Property::Serializable {
+                spoil_reads(&mut all, &mut Random::new(seed));
+            }
             let expected = can_finish(&all, level, (0, 0, vec![0; keys]), &mut HashSet::new());
             let report = check(&store.history_of(&all), Wanted::Only(&[level]), &Budget::default());
             let finding = report.finding(level).expect("it applies");
@@ -209,9 +231,8 @@ fn long_histories_with_repeated_values_are_decided() {
             Some(Property::Linearizable)
         );
     }
-    let mut untimed =
-        Store { clients: 20, keys: 2_000, length: 15, values: 30, ..SERIAL }.history(1);
-    untimed.clock = Clock::PerProcess;
+    let store = Store { clients: 20, keys: 2_000, length: 15, values: 30, ..SERIAL };
+    let untimed = without_times(store.history(1));
     for level in [Property::Serializable, Property::SnapshotIsolation, Property::Causal] {
         assert_eq!(require(&untimed, level).decided(level), Some(true), "{level:?}");
     }
@@ -277,9 +298,7 @@ fn timeouts_do_not_multiply_the_memory_of_the_causal_levels() {
 
 #[test]
 fn an_unknown_verdict_names_the_limit_that_was_reached() {
-    // With times, the first guess at an order would be right, and no search would follow.
-    let (mut history, level) = (SERIAL.history(1), Property::Serializable);
-    history.clock = Clock::PerProcess;
+    let (history, level) = (without_times(SERIAL.history(1)), Property::Serializable);
     for (budget, expected) in [
         (Budget { memory_max: 100_000, steps_max: 1_000_000, ..Budget::default() }, Limit::Memory),
         (Budget { steps_max: 1_000, ..Budget::default() }, Limit::Steps),
