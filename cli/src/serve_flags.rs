@@ -21,7 +21,9 @@ pub(crate) fn with_flags(root: Command) -> Command {
             "Every flag can be set in the environment too: --data-dir as {}, and so on.",
             config::variable("data-dir")
         );
-        let mut serve = Command::new("serve").about(about).after_help(variables);
+        let check =
+            Arg::new("check").long("check").action(ArgAction::SetTrue).help(config::CHECK_HELP);
+        let mut serve = Command::new("serve").about(about).after_help(variables).arg(check);
         for flag in config::all_flags().filter(|flag| matches!(flag.support, Support::Honoured)) {
             // Several protocols can share a flag, but clap allows only one definition.
             if serve.get_arguments().all(|known| known.get_id() != flag.name) {

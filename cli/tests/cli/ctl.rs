@@ -489,11 +489,10 @@ fn a_good_result_does_not_hide_a_problem() {
 
     let absent = format!("--peer-urls=http://127.0.0.1:{}", free_ports(1)[0]);
     shell.says(&["member", "add", "absent", "--learner", &absent]);
-    for words in [
-        &["hashkv", "--cluster"][..],
-        &["status", "--cluster"],
-        &["endpoint", "health", "--cluster"],
-    ] {
+    let status = shell.run(&["status", "--cluster"]);
+    let said = String::from_utf8_lossy(&status.stdout);
+    assert!(!status.status.success() && said.contains("has not published a client URL"), "{said}");
+    for words in [&["hashkv", "--cluster"][..], &["endpoint", "health", "--cluster"]] {
         assert!(warnings(&shell, words).contains("is not asked"), "{words:?}");
     }
 

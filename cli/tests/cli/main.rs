@@ -24,6 +24,8 @@ mod bench;
 #[cfg(target_os = "linux")]
 mod blocking;
 #[cfg(feature = "lab")]
+mod check_page;
+#[cfg(feature = "lab")]
 mod check_report;
 #[cfg(feature = "lab")]
 mod claims;
@@ -49,6 +51,7 @@ mod migrate;
 mod needs_linux;
 #[cfg(feature = "lab")]
 mod newcomer;
+mod on_call;
 mod packages;
 #[cfg(feature = "lab")]
 mod play;

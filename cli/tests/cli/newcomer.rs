@@ -116,7 +116,7 @@ fn wrong_arguments_are_explained() {
         (&["status", endpoint], silent),
         (&["hashkv", endpoint], silent),
         (&["member", "add"], "<PEER_URLS>"),
-        (&["member", "remove", "zz"], "'zz' is not an id"),
+        (&["member", "remove", "zz", endpoint], silent),
         (&["snapshot", "save"], "<FILE>"),
         (&["top", endpoint], "standard output is not a terminal; --once prints one table"),
         (&["bench", "load", "nonsense"], "[possible values: put,"),

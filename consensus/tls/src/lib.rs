@@ -58,7 +58,7 @@ use std::path::Path;
 
 pub use expiry::certificate_expiries;
 pub use names::{AllowedNames, covers};
-pub use refusal::is_plain_text;
+pub use refusal::{RefusedCertificate, is_plain_text, refused_certificate};
 pub use reload::Reloadable;
 pub use rules::Rules;
 pub use rustls::{ClientConnection, Connection, ServerConnection};

@@ -54,6 +54,28 @@ pub fn is_plain_text(error: &io::Error) -> bool {
     error.to_string() == PLAIN_TEXT
 }
 
+/// Whose certificate was refused in a handshake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RefusedCertificate {
+    /// The other side has refused this side's certificate.
+    Own,
+    /// This side has refused the other side's certificate.
+    Remote,
+}
+
+/// Whose certificate the error of a TLS connection blames, if any. It takes the error's text,
+/// because HTTP libraries keep nothing else of it.
+#[must_use]
+pub fn refused_certificate(error: &str) -> Option<RefusedCertificate> {
+    if !error.contains("certificate") {
+        return None;
+    }
+    Some(if error.contains(ALERT) { RefusedCertificate::Own } else { RefusedCertificate::Remote })
+}
+
+/// The start of the sentence for an alert from the other side.
+const ALERT: &str = "remote error: tls:";
+
 /// What an error of rustls means.
 pub(crate) fn sentence(error: &Error) -> String {
     let text = match error {
@@ -71,7 +93,7 @@ pub(crate) fn sentence(error: &Error) -> String {
             _ => "the handshake is not signed with the key of the certificate",
         },
         // In the words of Go's library, which etcd logs and alerting rules look for.
-        Error::AlertReceived(alert) => return format!("remote error: tls: {}", alert_text(*alert)),
+        Error::AlertReceived(alert) => return format!("{ALERT} {}", alert_text(*alert)),
         Error::NoCertificatesPresented => "the client sent no certificate",
         Error::NoApplicationProtocol => {
             "the other side offers no protocol (ALPN) that this port serves"

@@ -13,13 +13,16 @@
 
 use std::io::IsTerminal;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Result, anyhow, bail, ensure};
+use synod_api::etcdserverpb::HashKvResponse;
 use synod_api::etcdserverpb::alarm_request::AlarmAction;
 use synod_api::mvccpb::Event;
 use synod_etcd_files::contents::Auth;
 use synod_etcd_files::follow::Follower;
+use synod_kv::Store;
+use synod_kv::hash::HashKv;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -31,25 +34,42 @@ use super::print::{self, say};
 use super::signals::StopSignals;
 use super::source::{self, AuthComparison, Outdated, Source};
 
-/// The interval of status requests to the source.
-const POLL_EVERY: Duration = Duration::from_millis(500);
+/// The interval of status requests to the source. Another process's alarm is noticed this late.
+const POLL_EVERY: Duration = Duration::from_millis(100);
+/// A busy source is always a little ahead. The copy is up to date once it has the revision that the
+/// source had up to this many status requests ago.
+const POLLS_PER_TARGET: u32 = 5;
 /// Leases and compactions are read, and progress is printed, after this many status requests.
-const POLLS_PER_ROUND: u32 = 10;
+const POLLS_PER_ROUND: u32 = 50;
 /// After writes were stopped, the watch must deliver missing events within this time; otherwise a
 /// new copy is made.
 const EVENTS_WAIT: Duration = Duration::from_secs(10);
 /// Snapshots that one `migrate` takes before it gives up.
 const COPIES_MAX: u32 = 6;
 
+/// What begins the change-over, unless another process does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Trigger {
+    /// The copy is up to date (`--now`).
+    Now,
+    /// The user presses Enter.
+    Prompt,
+    /// Nothing: its steps are only timed, while the source accepts writes (`--dry-run`).
+    Rehearsal,
+}
+
 /// One run of `migrate --from`.
 struct Migration<'a> {
     connection: &'a Connection,
     source: Source<'a>,
     destination: Arc<Destination>,
+    trigger: Trigger,
     /// Whether the user has requested the change-over from this process, with `--now` or Enter.
     is_requested: watch::Receiver<bool>,
-    /// Since when the source refuses writes, as far as this process knows.
+    /// Once the source refuses writes: the last moment at which it was known to accept them.
     stopped_at: Option<Instant>,
+    /// Whether the source refused writes already when this process began to copy.
+    is_late: bool,
     /// Whether this process has raised the alarm, or tried to. If so, it disarms the alarm after a
     /// failure.
     owns_alarm: bool,
@@ -72,19 +92,21 @@ struct Replica {
 /// resumes the source's writes.
 pub(super) async fn follow(
     connection: &Connection,
-    now: bool,
+    trigger: Trigger,
     destination: Destination,
     disarm: &str,
 ) -> Result<()> {
     let mut source = Source::connect(connection).await?;
-    destination.check_members(&source.members().await?)?;
+    destination.check_member(&source.members().await?).await?;
     let mut signals = StopSignals::new()?;
     let mut migration = Migration {
         connection,
         source,
         destination: Arc::new(destination),
-        is_requested: request(now),
+        trigger,
+        is_requested: request(trigger),
         stopped_at: None,
+        is_late: false,
         owns_alarm: false,
         copies: 0,
     };
@@ -92,7 +114,7 @@ pub(super) async fn follow(
         outcome = migration.run() => outcome,
         _ = signals.recv() => Err(anyhow!("interrupted before the change-over; the source is unchanged")),
     };
-    if outcome.is_ok() {
+    if outcome.is_ok() && trigger != Trigger::Rehearsal {
         say(&format!(
             "next: {}; then point the clients at the new cluster",
             migration.destination.next_step()
@@ -105,7 +127,7 @@ pub(super) async fn follow(
         );
         return Ok(());
     }
-    // Roll back: leave no unverified copy that could be served, and let the source accept writes.
+    // Roll back, also after a rehearsal: leave no unverified copy that could be served, and let the source accept writes.
     migration.destination.abandon();
     if migration.owns_alarm {
         let resumed = tokio::select! {
@@ -124,9 +146,9 @@ pub(super) async fn follow(
 
 /// Becomes true when the change-over is requested: at once, or when Enter is pressed. Without a
 /// terminal, another process that follows the same source must request it.
-fn request(now: bool) -> watch::Receiver<bool> {
-    let (sender, is_requested) = watch::channel(now);
-    if !now && std::io::stdin().is_terminal() {
+fn request(trigger: Trigger) -> watch::Receiver<bool> {
+    let (sender, is_requested) = watch::channel(trigger != Trigger::Prompt);
+    if trigger == Trigger::Prompt && std::io::stdin().is_terminal() {
         // A thread of its own, because a read from a terminal cannot be cancelled.
         std::thread::spawn(move || {
             // The end of the input is not a request.
@@ -154,11 +176,14 @@ impl Migration<'_> {
 
     /// Takes one copy, and changes over with it.
     async fn attempt(&mut self) -> Result<()> {
-        if self.source.status().await?.is_stopped {
-            self.stopped_at.get_or_insert_with(Instant::now);
+        let began = Instant::now();
+        if self.source.status().await?.is_stopped && self.stopped_at.is_none() {
+            self.is_late = true;
+            self.stopped_at = Some(began);
         }
         let is_final = self.stopped_at.is_some();
         let (follower, auth) = self.source.copy(self.destination.scratch()?).await?;
+        let copy_time = began.elapsed();
         let revision = follower.store().revision();
         say(&format!("copied {} keys at revision {revision}", follower.store().keys_held()));
         let (sender, events) = unbounded_channel();
@@ -166,29 +191,37 @@ impl Migration<'_> {
         let watching = source::watch(self.connection, revision + 1, sender);
         let following = async {
             if !is_final {
-                self.follow(&mut replica).await?;
+                self.follow(&mut replica, began).await?;
             }
-            self.complete(&mut replica).await
+            let followed_until = Instant::now();
+            self.complete(&mut replica).await.map(|()| followed_until)
         };
-        tokio::select! {
+        let followed_until = tokio::select! {
             error = watching => return Err(error),
             followed = following => followed?,
+        };
+        if self.trigger == Trigger::Rehearsal {
+            return self.finish_rehearsal(replica, followed_until, copy_time).await;
         }
         self.write_and_verify(replica.follower, &replica.auth).await?;
-        let pause = self.stopped_at.map(|at| at.elapsed()).unwrap_or_default();
-        say(&format!("the source has refused writes for {:.1} s", pause.as_secs_f64()));
+        let pause = self.stopped_at.map(|at| at.elapsed()).unwrap_or_default().as_secs_f64();
+        let at_least = if self.is_late { "at least " } else { "" };
+        say(&format!(
+            "the source has refused writes for {at_least}{pause:.1} s; the pause lasts until the new cluster serves"
+        ));
         Ok(())
     }
 
     /// Follows the source until its writes are stopped: by another process, or by this one when the
-    /// change-over is requested and the copy is up to date.
-    async fn follow(&mut self, replica: &mut Replica) -> Result<()> {
+    /// change-over is requested and the copy is up to date. The source is known to have accepted
+    /// writes at `writable_at`.
+    async fn follow(&mut self, replica: &mut Replica, mut writable_at: Instant) -> Result<()> {
         let mut polls = interval(POLL_EVERY);
         polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut poll_count = 0u32;
         // `i64::MAX` keeps the copy from counting as current at the first poll.
-        let mut source_revision = i64::MAX;
-        let mut has_prompted = false;
+        let mut target = i64::MAX;
+        let mut has_announced = false;
         loop {
             tokio::select! {
                 Some(events) = replica.events.recv() => {
@@ -198,33 +231,33 @@ impl Migration<'_> {
                 _ = polls.tick() => {}
             }
             let revision = replica.follower.store().revision();
-            // A busy source is always a little ahead, so compare with its revision at the previous
-            // poll.
-            let is_current = revision >= source_revision;
-            let is_requested = *self.is_requested.borrow();
+            let is_current = revision >= target;
+            let asked_at = Instant::now();
             let status = self.source.status().await?;
-            source_revision = status.revision;
+            if status.is_stopped {
+                self.stopped_at = Some(writable_at);
+                return Ok(());
+            }
+            writable_at = asked_at;
+            if poll_count.is_multiple_of(POLLS_PER_TARGET) {
+                target = status.revision;
+            }
             if poll_count.is_multiple_of(POLLS_PER_ROUND) {
-                say(&format!(
-                    "at revision {revision}; the source is {} ahead",
-                    (source_revision - revision).max(0)
-                ));
+                let ahead = (status.revision - revision).max(0);
+                say(&format!("at revision {revision}; the source is {ahead} ahead"));
                 self.source.prune_leases(&mut replica.follower).await?;
                 self.source.compact(&mut replica.follower).await?;
             }
             poll_count += 1;
-            if status.is_stopped {
-                self.stopped_at = Some(Instant::now());
-                return Ok(());
-            }
-            if is_current && is_requested {
+            if is_current && *self.is_requested.borrow() {
                 return self.stop_source_writes(&replica.auth).await;
             }
-            if is_current && !has_prompted && std::io::stdin().is_terminal() {
-                has_prompted = true;
-                say(
-                    "up to date. Press Enter to change over: the source will refuse writes from then on",
-                );
+            if is_current && !std::mem::replace(&mut has_announced, true) {
+                say(if std::io::stdin().is_terminal() {
+                    "up to date. Press Enter to change over: the source will refuse writes from then on"
+                } else {
+                    "up to date; waiting for another `migrate` to change over"
+                });
             }
         }
     }
@@ -236,6 +269,9 @@ impl Migration<'_> {
         if self.copies <= COPIES_MAX / 2 {
             check_auth(self.source.compare_auth(auth).await?)?;
         }
+        if self.trigger == Trigger::Rehearsal {
+            return Ok(());
+        }
         self.stopped_at = Some(Instant::now());
         // Set before the request, which may raise the alarm even if it fails or is interrupted.
         self.owns_alarm = true;
@@ -245,7 +281,7 @@ impl Migration<'_> {
     /// Applies the last changes of a source whose writes are stopped.
     async fn complete(&mut self, replica: &mut Replica) -> Result<()> {
         match self.source.compare_auth(&replica.auth).await? {
-            AuthComparison::Unknown if !replica.is_final => {
+            AuthComparison::Unknown if !replica.is_final && self.trigger != Trigger::Rehearsal => {
                 bail!(Outdated(
                     "this version of etcd does not report changes of users and roles".to_owned()
                 ))
@@ -261,10 +297,7 @@ impl Migration<'_> {
             self.source.apply(follower, events).await?;
         }
         if !replica.is_final {
-            // Read every lease again: no event shows that a lease was granted again with another
-            // time to live.
-            let alive = self.source.prune_leases(follower).await?;
-            self.source.read_leases(follower, alive).await?;
+            self.source.refresh_leases(follower, self.destination.scratch()?).await?;
         }
         // HashKV covers the history too, so the copy must be compacted exactly as the source is.
         self.source.compact(follower).await?;
@@ -274,21 +307,50 @@ impl Migration<'_> {
         Ok(())
     }
 
-    /// Writes the destination while both sides compute their hashes, and commits it if the hashes
-    /// are equal and the source is still stopped. Different hashes give an `Outdated` error.
+    /// Writes the destination while both sides compute their hashes. Returns the copy's hash and
+    /// the source's.
+    async fn write_and_hash(&mut self, mut store: Store) -> Result<(HashKv, HashKvResponse)> {
+        let last = store.revision();
+        let view = store.freeze_view();
+        let destination = self.destination.clone();
+        let stopped_at = self.stopped_at.map(|at| SystemTime::now() - at.elapsed());
+        let ours = spawn_blocking(move || view.hash_kv(last));
+        let filling = spawn_blocking(move || destination.fill(store, stopped_at));
+        let theirs = self.source.hash_kv().await;
+        filling.await??;
+        Ok((ours.await??, theirs?))
+    }
+
+    /// Runs the last steps of a rehearsal, and prints the forecast. A real pause would have begun at
+    /// `began`. The hashes are not compared, because the source has continued to write.
+    async fn finish_rehearsal(
+        &mut self,
+        replica: Replica,
+        began: Instant,
+        copy_time: Duration,
+    ) -> Result<()> {
+        self.write_and_hash(replica.follower.finish()).await?;
+        let mut pause = began.elapsed();
+        if self.source.compare_auth(&replica.auth).await? == AuthComparison::Unknown {
+            // The real change-over would have to copy again.
+            pause += copy_time;
+        }
+        say(&format!(
+            "the rehearsal has succeeded, and changed nothing. The source would refuse writes for about {:.1} s, \
+             and then until the new cluster serves",
+            pause.as_secs_f64()
+        ));
+        Ok(())
+    }
+
+    /// Writes the destination, and commits it if the hashes of both sides are equal and the source
+    /// is still stopped. Different hashes give an `Outdated` error.
     async fn write_and_verify(&mut self, follower: Follower, auth: &Auth) -> Result<()> {
-        let mut store = follower.finish();
+        let store = follower.finish();
         let last = store.revision();
         let keys = store.keys_held();
         let leases = store.leases().len();
-        let view = store.freeze_view();
-        let destination = self.destination.clone();
-        let ours = spawn_blocking(move || view.hash_kv(last));
-        let filling = spawn_blocking(move || destination.fill(store));
-        let theirs = self.source.hash_kv().await;
-        filling.await??;
-        let ours = ours.await??;
-        let theirs = theirs?;
+        let (ours, theirs) = self.write_and_hash(store).await?;
         // The process that stopped the writes may have failed, and resumed them.
         ensure!(
             self.source.last_revision().await? == last && self.source.status().await?.is_stopped,

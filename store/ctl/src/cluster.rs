@@ -7,13 +7,14 @@ use anyhow::{Result, bail};
 use clap::{Args, Subcommand, value_parser};
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
+use synod_front::diagnosis::MIGRATION_MEMBER_ID;
 
 use super::address::Endpoint;
 use super::change::change;
 use super::connection::Connection;
+use super::member_name::resolve;
 use super::print::{self, say};
 use super::selection::{EndpointSelection, all_of, ask_each};
-use super::source::MIGRATION_MEMBER_ID;
 use super::style::{Format, Style};
 
 /// `synod compact`
@@ -224,24 +225,21 @@ pub enum Member {
     },
     /// Remove a member
     Remove {
-        /// Member ID, in hexadecimal
-        #[arg(value_parser = print::parse_hex)]
-        id: u64,
+        /// The member's name, or its ID in hexadecimal
+        member: String,
     },
     /// Change the peer URLs of a member
     Update {
-        /// Member ID, in hexadecimal
-        #[arg(value_parser = print::parse_hex)]
-        id: u64,
+        /// The member's name, or its ID in hexadecimal
+        member: String,
         /// New peer URLs
         #[arg(long, required = true, value_delimiter = ',')]
         peer_urls: Vec<String>,
     },
     /// Promote a learner to a voting member
     Promote {
-        /// Member ID, in hexadecimal
-        #[arg(value_parser = print::parse_hex)]
-        id: u64,
+        /// The member's name, or its ID in hexadecimal
+        member: String,
     },
 }
 
@@ -269,24 +267,27 @@ pub(super) async fn member(connection: &Connection, member: &Member) -> Result<E
                 print_added(&answer, name, peer_urls)?;
             }
         }
-        Member::Remove { id } => {
-            let request = pb::MemberRemoveRequest { id: *id };
+        Member::Remove { member } => {
+            let id = resolve(connection, &mut client, member).await?;
+            let request = pb::MemberRemoveRequest { id };
             let done = |answer: &pb::MemberRemoveResponse| {
-                changed(*id, "removed from", &answer.header, "removed")
+                changed(id, "removed from", &answer.header, "removed")
             };
             change(connection, &mut client, Method::MemberRemove, &request, done).await?;
         }
-        Member::Update { id, peer_urls } => {
-            let request = pb::MemberUpdateRequest { id: *id, peer_urls: peer_urls.clone() };
+        Member::Update { member, peer_urls } => {
+            let id = resolve(connection, &mut client, member).await?;
+            let request = pb::MemberUpdateRequest { id, peer_urls: peer_urls.clone() };
             let done = |answer: &pb::MemberUpdateResponse| {
-                changed(*id, "updated in", &answer.header, "updated")
+                changed(id, "updated in", &answer.header, "updated")
             };
             change(connection, &mut client, Method::MemberUpdate, &request, done).await?;
         }
-        Member::Promote { id } => {
-            let request = pb::MemberPromoteRequest { id: *id };
+        Member::Promote { member } => {
+            let id = resolve(connection, &mut client, member).await?;
+            let request = pb::MemberPromoteRequest { id };
             let done = |answer: &pb::MemberPromoteResponse| {
-                changed(*id, "promoted in", &answer.header, "promoted to voter")
+                changed(id, "promoted in", &answer.header, "promoted to voter")
             };
             change(connection, &mut client, Method::MemberPromote, &request, done).await?;
         }

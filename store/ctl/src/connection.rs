@@ -2,10 +2,13 @@
 
 use std::io::ErrorKind;
 use std::ops::{Deref, DerefMut};
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use synod_client::{CallError, tls};
 use synod_net::{PeerSecurity, PeerTls};
 use synod_tls::client::ClientSide;
@@ -19,6 +22,10 @@ use super::usage::Usage;
 
 /// The pause after all endpoints have failed.
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
+
+/// How long the first endpoint is dialled alone. A command then uses the member that is listed
+/// first, and logs in only once, unless that member is slow or dead.
+const HEAD_START: Duration = Duration::from_millis(300);
 
 /// A client that knows which endpoints can take over from its member.
 pub(crate) struct Client {
@@ -53,6 +60,9 @@ pub(super) struct Connection {
     pub(super) waits_for_quorum: bool,
     /// The timeout for each step of connecting to an endpoint; `None` gives each an equal share of `timeout`.
     dial_timeout: Option<Duration>,
+    /// How often the head start has passed. It grows with this number, or a near member without a
+    /// quorum would overtake a distant member with one at every attempt.
+    overtaken: AtomicU32,
     pub(super) limits: Limits,
     /// The TLS settings, if any endpoint needs them.
     side: Option<Arc<ClientSide>>,
@@ -90,6 +100,7 @@ impl Connection {
                 .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
                 .filter(|timeout| !timeout.is_zero()),
             waits_for_quorum: true,
+            overtaken: AtomicU32::new(0),
             limits: target.limits,
             side: side(target, &endpoints)?,
             prefers_tls: target.security.is_wanted(),
@@ -148,33 +159,61 @@ impl Connection {
         }
     }
 
+    /// Connects to one endpoint, and logs in. `limit` applies to each step, and not to the lookup,
+    /// because a distant endpoint needs several round trips.
+    async fn dial(
+        &self,
+        endpoint: &Endpoint,
+        metadata: &[(String, String)],
+        limit: Duration,
+    ) -> Result<synod_client::Client> {
+        self.limits.debug(|| format!("connecting to {endpoint}"));
+        let addresses = endpoint.addresses().await?;
+        if endpoint.tls.unwrap_or(self.prefers_tls) {
+            let side =
+                self.side.as_ref().ok_or_else(|| anyhow!("{endpoint} needs TLS: set --cacert"))?;
+            tls::register(&addresses, endpoint.host(), side);
+        }
+        synod_client::Client::connect_within(addresses, metadata.to_vec(), limit).await
+    }
+
     /// Tries each endpoint once, and returns the first client that connects, or `None`. `reasons`
     /// gets the error of each endpoint that fails. A failed login is returned as an error at once,
     /// unless the member only lacks a quorum.
+    ///
+    /// The endpoints are tried in their order until the head start has passed, and then all at once.
     pub(super) async fn try_each(
         &self,
         endpoints: &[Endpoint],
         metadata: &[(String, String)],
         reasons: &mut Vec<anyhow::Error>,
     ) -> Result<Option<Client>> {
-        // Each endpoint gets a share of the timeout, so that one that drops packets does not
-        // exclude the others. That share applies to each step, and not to the lookup, because a
-        // distant endpoint needs several round trips.
-        let part = self.dial_timeout.unwrap_or(self.timeout / endpoints.len().max(1) as u32);
-        for (index, endpoint) in endpoints.iter().enumerate() {
-            let connecting = async {
-                let addresses = endpoint.addresses().await?;
-                if endpoint.tls.unwrap_or(self.prefers_tls) {
-                    let side = self
-                        .side
-                        .as_ref()
-                        .ok_or_else(|| anyhow!("{endpoint} needs TLS: set --cacert"))?;
-                    tls::register(&addresses, endpoint.host(), side);
+        let limit = self.dial_timeout.unwrap_or(self.timeout / endpoints.len().max(1) as u32);
+        let head_start = HEAD_START * (1 + self.overtaken.load(Relaxed));
+        let mut head_start = pin!(tokio::time::sleep(head_start));
+        let dial = |index: usize| async move {
+            (index, self.dial(&endpoints[index], metadata, limit).await)
+        };
+        let mut waiting = 0..endpoints.len();
+        let mut dialling = FuturesUnordered::new();
+        loop {
+            if dialling.is_empty() {
+                dialling.extend(waiting.next().map(dial));
+            }
+            let (index, outcome) = tokio::select! {
+                biased;
+                done = dialling.next() => match done {
+                    Some(done) => done,
+                    None => return Ok(None),
+                },
+                () = &mut head_start, if !waiting.is_empty() => {
+                    self.overtaken.fetch_add(1, Relaxed);
+                    dialling.extend(waiting.by_ref().map(dial));
+                    continue;
                 }
-                synod_client::Client::connect_within(addresses, metadata.to_vec(), part).await
             };
-            self.limits.debug(|| format!("connecting to {endpoint}"));
-            match connecting.await {
+            let endpoint = &endpoints[index];
+            match outcome {
                 Ok(inner) => {
                     let mut endpoints = endpoints.to_vec();
                     endpoints.rotate_left(index + 1);
@@ -197,7 +236,6 @@ impl Connection {
                 }
             }
         }
-        Ok(None)
     }
 
     /// Connects to this endpoint.

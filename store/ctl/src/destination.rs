@@ -6,15 +6,17 @@ use std::fs::{self, File};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use synod_api::etcdserverpb as pb;
 use synod_core::Machine;
 use synod_etcd_files::image::{Image, rename_durably};
 use synod_kv::Store;
 use synod_member::config::{Invocation, Settings};
-use synod_member::restore;
+use synod_member::{migration, restore};
 
+use super::address::Endpoint;
 use super::command_line;
 use super::split::{self, FewerMembers};
 use super::usage::Usage;
@@ -46,6 +48,12 @@ impl Destination {
             None
         } else {
             match member_flags::read(flags)? {
+                Invocation::Check(_) => {
+                    return Err(Usage(
+                        "--check is a flag of `synod serve`; use --dry-run".to_owned(),
+                    )
+                    .into());
+                }
                 Invocation::Run(values) => {
                     split::check_flags(&values)?;
                     Some(Settings::from_values(&values, member_flags::DIRECTORY_SUFFIX)?)
@@ -82,11 +90,19 @@ impl Destination {
         }))
     }
 
-    /// Fails or warns if the new cluster's member list could split the source into several
-    /// clusters.
-    pub(super) fn check_members(&self, source: &[pb::Member]) -> Result<()> {
+    /// Fails if the new member could not start. Fails or warns if its member list could split the
+    /// source into several clusters.
+    pub(super) async fn check_member(&self, source: &[pb::Member]) -> Result<()> {
         let Some(settings) = &self.member else { return Ok(()) };
-        split::check_members(source, &settings.founding.cluster, self.fewer_members)
+        split::check_members(source, &settings.founding.cluster, self.fewer_members)?;
+        let urls =
+            source.iter().flat_map(|member| member.client_urls.iter().chain(&member.peer_urls));
+        let ports: Vec<u16> = urls.filter_map(|url| Endpoint::parse(url).ok()?.port()).collect();
+        // The error's text has its causes already.
+        match synod_member::check(settings, &ports).await {
+            Ok(_) => Ok(()),
+            Err(wrong) => bail!("the new member could not start, so nothing was changed: {wrong}"),
+        }
     }
 
     /// Creates a temporary file on the destination's disk. It is inside the data directory if that
@@ -99,8 +115,9 @@ impl Destination {
     }
 
     /// Writes the store to each output, and records the new paths so that they can be removed
-    /// again. The snapshot has a temporary name until [`Destination::commit`].
-    pub(super) fn fill(&self, store: Store) -> Result<()> {
+    /// again. The snapshot has a temporary name until [`Destination::commit`]. `stopped_at` is when
+    /// the writes of a running source were stopped.
+    pub(super) fn fill(&self, store: Store, stopped_at: Option<SystemTime>) -> Result<()> {
         // The lock is held throughout, so that `abandon` waits and then sees every new path.
         let mut created = self.created();
         let created = created.as_mut().context("the migration was interrupted")?;
@@ -127,7 +144,10 @@ impl Destination {
                 None => created.push(directory.clone()),
             }
         }
-        Ok(founded?)
+        founded?;
+        let Some(stopped_at) = stopped_at else { return Ok(()) };
+        migration::mark(&settings.data_dir, stopped_at)
+            .with_context(|| format!("cannot write in {}", settings.data_dir.display()))
     }
 
     /// Gives the snapshot its final name, replacing any earlier file. This is the last step of a
@@ -210,7 +230,7 @@ mod tests {
             let destination = Destination::new(Some(file.as_path()), &[], FewerMembers::Refused)
                 .expect("a writable directory")
                 .expect("a destination");
-            destination.fill(Store::new()).expect("a snapshot");
+            destination.fill(Store::new(), None).expect("a snapshot");
             finish(&destination);
             assert_eq!(entries(directory.path()), Some(vec![file.clone()]));
             fs::read(&file).expect("the file")

@@ -4,31 +4,41 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use clap::{Subcommand, value_parser};
+use clap::Subcommand;
+use futures_util::future::try_join_all;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 
 use super::change::change;
-use super::connection::Connection;
+use super::connection::{Client, Connection};
+use super::errors::refusal;
 use super::print;
 use super::session::Session;
 use super::style::{Format, Style};
 use super::usage::{etcdctl_status, with_status};
+
+/// The keys of a lease that the table shows; `lease timetolive --keys` prints all.
+const KEYS_SHOWN_MAX: usize = 3;
+
+/// Connections over which a command reads many leases.
+pub(super) const READERS_MAX: usize = 16;
+/// The number of leases that one connection reads before a further connection is worth opening.
+pub(super) const LEASES_PER_READER: usize = 64;
 
 /// `synod lease`
 #[derive(Subcommand)]
 pub enum Lease {
     /// Grant a lease
     Grant {
-        /// TTL, in seconds
-        #[arg(value_parser = value_parser!(i64).range(1..), allow_negative_numbers = true)]
+        /// TTL: seconds, or a duration such as 5m
+        #[arg(value_parser = super::target::ttl, allow_negative_numbers = true)]
         ttl: i64,
     },
-    /// Revoke a lease and delete its keys
+    /// Revoke leases and delete their keys
     Revoke {
-        /// Lease ID, in hexadecimal
-        #[arg(value_parser = print::parse_hex)]
-        id: u64,
+        /// Lease IDs, in hexadecimal
+        #[arg(value_name = "ID", required = true, value_parser = print::parse_hex)]
+        ids: Vec<u64>,
     },
     /// Print the remaining time of a lease
     Timetolive {
@@ -39,7 +49,7 @@ pub enum Lease {
         #[arg(long)]
         keys: bool,
     },
-    /// List all leases
+    /// List all leases; with -w table, also their TTLs and keys
     List,
     /// Renew a lease continuously
     KeepAlive {
@@ -68,14 +78,7 @@ pub(super) async fn run(connection: &Connection, lease: &Lease) -> Result<ExitCo
                 .await
                 .map_err(failed_to("grant"))?;
         }
-        Lease::Revoke { id } => {
-            let request = pb::LeaseRevokeRequest { id: *id as i64 };
-            let done =
-                |_: &pb::LeaseRevokeResponse| format!("lease {} revoked", lease_id(request.id));
-            change(connection, &mut client, Method::LeaseRevoke, &request, done)
-                .await
-                .map_err(failed_to("revoke"))?;
-        }
+        Lease::Revoke { ids } => return revoke(connection, &mut client, ids).await,
         Lease::Timetolive { id, keys } => {
             let request = pb::LeaseTimeToLiveRequest { id: *id as i64, keys: *keys };
             let answer: pb::LeaseTimeToLiveResponse = connection
@@ -109,6 +112,8 @@ pub(super) async fn run(connection: &Connection, lease: &Lease) -> Result<ExitCo
                 .map_err(bad_connection)?;
             if connection.format == Format::Json {
                 print::json(Method::LeaseLeases, &answer)?;
+            } else if connection.format == Format::Table && !Style::get().is_etcdctl {
+                print_table(connection, &answer.leases).await?;
             } else {
                 print::say(&format!("found {} leases", answer.leases.len()));
                 answer.leases.iter().for_each(|lease| print::say(&lease_id(lease.id)));
@@ -117,6 +122,66 @@ pub(super) async fn run(connection: &Connection, lease: &Lease) -> Result<ExitCo
         Lease::KeepAlive { .. } => unreachable!("handled above"),
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Revokes the leases in turn. One that has expired meanwhile is reported, and does not keep the
+/// others from being revoked.
+async fn revoke(connection: &Connection, client: &mut Client, ids: &[u64]) -> Result<ExitCode> {
+    let mut code = ExitCode::SUCCESS;
+    for id in ids {
+        let request = pb::LeaseRevokeRequest { id: *id as i64 };
+        let done = |_: &pb::LeaseRevokeResponse| format!("lease {} revoked", lease_id(request.id));
+        match change(connection, client, Method::LeaseRevoke, &request, done).await {
+            Ok(()) => {}
+            Err(error)
+                if ids.len() > 1
+                    && refusal(&error).is_some_and(|why| why.contains("lease not found")) =>
+            {
+                print::complain(&no_lease(request.id));
+                code = ExitCode::FAILURE;
+            }
+            Err(error) => return Err(failed_to("revoke")(error)),
+        }
+    }
+    Ok(code)
+}
+
+/// Prints the leases with their times and keys. Each takes a request, so several connections share
+/// the work.
+async fn print_table(connection: &Connection, leases: &[pb::LeaseStatus]) -> Result<()> {
+    let read = async |part: &[pb::LeaseStatus]| {
+        let mut client = connection.connect().await?;
+        let mut rows = Vec::new();
+        for lease in part {
+            let request = pb::LeaseTimeToLiveRequest { id: lease.id, keys: true };
+            let mut lease: pb::LeaseTimeToLiveResponse =
+                connection.ask(&mut client, Method::LeaseTimeToLive, &request).await?;
+            // A lease may have ended since it was listed.
+            if lease.granted_ttl == 0 {
+                continue;
+            }
+            lease.keys.sort();
+            let mut keys: Vec<String> =
+                lease.keys.iter().take(KEYS_SHOWN_MAX).map(|key| print::prefix(key)).collect();
+            if lease.keys.len() > KEYS_SHOWN_MAX {
+                keys.push("...".to_owned());
+            }
+            let [granted, left] =
+                [lease.granted_ttl, lease.ttl].map(|seconds| format!("{seconds}s"));
+            rows.push(vec![
+                lease_id(lease.id),
+                granted,
+                left,
+                lease.keys.len().to_string(),
+                keys.join(" "),
+            ]);
+        }
+        anyhow::Ok(rows)
+    };
+    let parts = leases.chunks(leases.len().div_ceil(READERS_MAX).max(LEASES_PER_READER));
+    let rows = try_join_all(parts.map(read)).await?.concat();
+    print::table(&["id", "ttl", "remaining", "keys", "first keys"], rows);
+    Ok(())
 }
 
 /// A lease's ID; etcdctl pads it.

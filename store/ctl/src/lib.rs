@@ -25,6 +25,7 @@ mod endpoint;
 mod errors;
 mod etcdctl_json;
 mod failover;
+mod faults;
 mod history;
 mod key_call;
 mod kv;
@@ -34,6 +35,7 @@ mod lock;
 mod login;
 mod maintenance;
 pub mod member_flags;
+mod member_name;
 mod migrate;
 mod mirror;
 mod named_session;
@@ -111,7 +113,7 @@ pub enum Command {
     Lock(lock::Lock),
     /// Campaign in an election, or observe it
     Elect(lock::Elect),
-    /// Print the status of each endpoint
+    /// Print the status of each endpoint; with --cluster, first what is wrong
     Status(status::StatusArgs),
     /// Show what fills the store: size and recent writes by key prefix
     Usage(prefixes::Prefixes),

@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
-use clap::{Args, value_parser};
+use clap::Args;
 use rustix::process::{Pid, Signal, kill_process};
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
@@ -45,7 +45,7 @@ pub struct Lock {
     /// Name of the lock
     name: String,
     /// TTL of the lock after its holder has failed, in seconds
-    #[arg(long, default_value_t = 10, value_parser = value_parser!(i64).range(1..), allow_negative_numbers = true)]
+    #[arg(long, default_value_t = 10, value_parser = super::target::ttl, allow_negative_numbers = true)]
     ttl: i64,
     /// Run this command while the lock is held, with its key and fencing token in SYNOD_LOCK_KEY
     /// and SYNOD_LOCK_REV (also ETCD_LOCK_KEY and _REV)
@@ -64,7 +64,7 @@ pub struct Elect {
     #[arg(short, long, conflicts_with = "value")]
     listen: bool,
     /// TTL of the leadership after the leader has failed, in seconds
-    #[arg(long, default_value_t = 10, value_parser = value_parser!(i64).range(1..), allow_negative_numbers = true)]
+    #[arg(long, default_value_t = 10, value_parser = super::target::ttl, allow_negative_numbers = true)]
     ttl: i64,
 }
 

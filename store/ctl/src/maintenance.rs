@@ -3,8 +3,9 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, ensure};
 use clap::{Args, Subcommand};
+use futures_util::future::select_ok;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_api::etcdserverpb::downgrade_request::DowngradeAction;
@@ -12,6 +13,7 @@ use synod_front::service::ETCD_VERSION;
 
 use super::change::change;
 use super::connection::Connection;
+use super::member_name::resolve;
 use super::print;
 use super::selection::EndpointSelection;
 use super::style::Style;
@@ -59,30 +61,27 @@ pub(super) async fn defrag(connection: &Connection, defrag: &Defrag) -> Result<E
 /// `synod move-leader`
 #[derive(Args)]
 pub struct MoveLeader {
-    /// ID of the new leader, in hexadecimal
-    #[arg(value_name = "MEMBER-ID", value_parser = print::parse_hex)]
-    to: u64,
+    /// The new leader's name, or its ID in hexadecimal
+    #[arg(value_name = "MEMBER")]
+    to: String,
 }
 
 pub(super) async fn move_leader(connection: &Connection, to: &MoveLeader) -> Result<ExitCode> {
     // Only the leader can transfer leadership, so look for it among the endpoints.
-    for endpoint in &connection.endpoints {
-        let Ok(mut client) = connection.connect_at(endpoint).await else {
-            continue;
-        };
-        let asked = connection.ask::<pb::StatusResponse>(
-            &mut client,
-            Method::Status,
-            &pb::StatusRequest {},
-        );
-        let Ok(status) = asked.await else { continue };
+    let as_leader = async |endpoint| {
+        let mut client = connection.connect_at(endpoint).await?;
+        let status: pb::StatusResponse =
+            connection.ask(&mut client, Method::Status, &pb::StatusRequest {}).await?;
         let member = status.header.map_or(0, |header| header.member_id);
-        if status.leader != member {
-            continue;
-        }
-        let request = pb::MoveLeaderRequest { target_id: to.to };
+        ensure!(status.leader == member, "{endpoint} is not the leader");
+        Ok((client, member))
+    };
+    let asking = connection.endpoints.iter().map(|endpoint| Box::pin(as_leader(endpoint)));
+    if let Ok(((mut client, leader), _)) = select_ok(asking).await {
+        let target_id = resolve(connection, &mut client, &to.to).await?;
+        let request = pb::MoveLeaderRequest { target_id };
         let done = |_: &pb::MoveLeaderResponse| {
-            format!("Leadership transferred from {} to {}", print::hex(member), print::hex(to.to))
+            format!("Leadership transferred from {leader:x} to {target_id:x}")
         };
         change(connection, &mut client, Method::MoveLeader, &request, done).await?;
         return Ok(ExitCode::SUCCESS);

@@ -6,10 +6,10 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use bytes::Bytes;
-use bytesize::ByteSize;
 use clap::{ArgGroup, Subcommand, value_parser};
 use synod_api::Method;
 use synod_api::synod as pb;
+use synod_front::flag_values;
 use synod_kv::quota::{PUT_OVERHEAD_BYTES, QuotaLimits, kubernetes};
 
 use crate::connection::Connection;
@@ -42,11 +42,8 @@ pub enum Quota {
 }
 
 fn size(text: &str) -> Result<i64, &'static str> {
-    let bytes =
-        text.trim().parse::<ByteSize>().ok().and_then(|size| i64::try_from(size.as_u64()).ok());
-    bytes
-        .filter(|bytes| *bytes > 0)
-        .ok_or("expected a size from 1 byte to 7EiB, such as 4096, 500MB or 1.5GiB")
+    flag_values::size("", text.trim(), 1, i64::MAX)
+        .map_err(|_| "expected a size from 1 byte to 7EiB, such as 4096, 500MB or 1.5GiB")
 }
 
 pub(super) async fn run(connection: &Connection, command: &Quota) -> Result<ExitCode> {

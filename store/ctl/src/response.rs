@@ -81,7 +81,7 @@ fn text(method: Method, answer: &impl Message) -> Result<String> {
             | Method::Txn
             | Method::Watch
     );
-    if is_reshaped {
+    if is_reshaped || Style::get().hex {
         return Ok(value(method, answer)?.to_string());
     }
     let mut line = Vec::new();
@@ -99,7 +99,28 @@ pub(super) fn value(method: Method, answer: &impl Message) -> Result<Value> {
     let message = DynamicMessage::decode(method.output(), &answer.encode_to_vec()[..])?;
     let mut value = message.serialize_with_options(serde_json::value::Serializer, &options())?;
     reshape(method, &mut value);
+    if Style::get().hex {
+        write_ids_in_hex(&mut value);
+    }
     Ok(value)
+}
+
+/// Makes the IDs of clusters, members and leases hexadecimal strings, as commands take them. Tools
+/// such as jq would round them as numbers.
+fn write_ids_in_hex(value: &mut Value) {
+    const IDS: [&str; 7] = ["ID", "id", "cluster_id", "member_id", "memberID", "leader", "lease"];
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(write_ids_in_hex),
+        Value::Object(fields) => {
+            for (name, field) in fields {
+                match field.as_u64().or(field.as_i64().map(i64::cast_unsigned)) {
+                    Some(id) if IDS.contains(&name.as_str()) => *field = format!("{id:x}").into(),
+                    _ => write_ids_in_hex(field),
+                }
+            }
+        }
+        _ => {}
+    }
 }
 
 /// Adds etcdctl's field names to a response about leases, beside the protocol's names, so that a

@@ -1,7 +1,8 @@
 //! Draws the screen of `top`, with as many columns, members and graphs as fit the terminal.
 //!
 //! A narrow terminal omits the least important columns. On a short terminal, the arrow keys scroll
-//! the members. The space below the table shows the busiest clients, and each member's call rate.
+//! the members. The space below the table shows the busiest clients, who holds watches, and each
+//! member's call rate.
 
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -58,6 +59,7 @@ pub(super) struct ScreenContent {
     /// For each row, the calls per second at each poll, oldest first.
     pub(super) calls: Vec<Vec<u64>>,
     pub(super) clients: Vec<busiest::Cells>,
+    pub(super) watches: Vec<busiest::WatchCells>,
     pub(super) errors: String,
     /// For each row, the protocol and the release, if the member names them.
     pub(super) software: Vec<Option<Software>>,
@@ -77,18 +79,28 @@ pub(super) fn draw(frame: &mut Frame<'_>, content: &ScreenContent, first: usize)
     let [above, below] =
         Layout::vertical([Constraint::Length(lines), Constraint::Fill(1)]).areas(area);
     frame.render_widget(table(content, first..first + shown, area.width), above);
-    // The clients take at most half of the remaining lines, so that there is room for the graphs.
-    let count = content.clients.len().min(usize::from((below.height / 2).saturating_sub(FRAME)));
-    let lines = if count == 0 { 0 } else { count as u16 + FRAME };
-    let [middle, below] =
-        Layout::vertical([Constraint::Length(lines), Constraint::Fill(1)]).areas(below);
-    frame.render_widget(clients(&content.clients[..count], area.width), middle);
+    let below =
+        draw_clients(frame, " busiest clients ", &busiest::COLUMNS, &content.clients, below);
+    let below =
+        draw_clients(frame, " most watches ", &busiest::WATCH_COLUMNS, &content.watches, below);
     graphs(frame, content, below);
 }
 
-fn clients(rows: &[busiest::Cells], width: u16) -> Table<'_> {
-    fitted(&busiest::COLUMNS, rows, 0..rows.len(), width, |_| Style::new())
-        .block(Block::bordered().title(" busiest clients "))
+/// Draws a table of clients in at most half of `area`, and returns the rest of it.
+fn draw_clients<const N: usize>(
+    frame: &mut Frame<'_>,
+    title: &str,
+    head: &[(&str, u8); N],
+    rows: &[[String; N]],
+    area: Rect,
+) -> Rect {
+    let count = rows.len().min(usize::from((area.height / 2).saturating_sub(FRAME)));
+    let lines = if count == 0 { 0 } else { count as u16 + FRAME };
+    let [above, below] =
+        Layout::vertical([Constraint::Length(lines), Constraint::Fill(1)]).areas(area);
+    let table = fitted(head, &rows[..count], 0..count, area.width, |_| Style::new());
+    frame.render_widget(table.block(Block::bordered().title(title)), above);
+    below
 }
 
 /// Returns the index and width of each column that fits into `width` characters.

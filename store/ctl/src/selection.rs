@@ -10,7 +10,7 @@ use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 
 use super::address::Endpoint;
-use super::connection::{Client, Connection};
+use super::connection::Connection;
 use super::print;
 use super::style::Style;
 
@@ -19,7 +19,7 @@ use super::style::Style;
 pub(crate) struct EndpointSelection {
     /// Ask all members of the cluster, at their client URLs, instead of the endpoints
     #[arg(long)]
-    cluster: bool,
+    pub(super) cluster: bool,
 }
 
 impl EndpointSelection {
@@ -57,7 +57,8 @@ fn endpoints_of(members: &[pb::Member], connection: &Connection) -> Vec<Endpoint
     endpoints
 }
 
-/// Sends a `Status` or `HashKV` request to all endpoints at once; see [`visit_each`].
+/// Sends a `Status` or `HashKV` request to all endpoints at once. Prints the error of an endpoint
+/// that fails. Returns the responses with their endpoints, in order, and the last error.
 pub(super) async fn ask_each<M: Message + Default>(
     connection: &Connection,
     endpoints: &[Endpoint],
@@ -65,19 +66,9 @@ pub(super) async fn ask_each<M: Message + Default>(
     request: &impl Message,
 ) -> (Vec<(String, M)>, Option<anyhow::Error>) {
     let what = if method == Method::HashKv { "hash" } else { "status" };
-    let ask = async |client: &mut Client| connection.ask(client, method, request).await;
-    visit_each(connection, endpoints, what, ask).await
-}
-
-/// Connects to all endpoints at once, and gets `what` from each with `ask`. Prints the error of an
-/// endpoint that fails. Returns the responses with their endpoints, in order, and the last error.
-pub(super) async fn visit_each<T>(
-    connection: &Connection,
-    endpoints: &[Endpoint],
-    what: &str,
-    ask: impl AsyncFn(&mut Client) -> Result<T>,
-) -> (Vec<(String, T)>, Option<anyhow::Error>) {
-    let visit = async |endpoint| ask(&mut connection.connect_at(endpoint).await?).await;
+    let visit = async |endpoint| {
+        connection.ask(&mut connection.connect_at(endpoint).await?, method, request).await
+    };
     let outcomes = join_all(endpoints.iter().map(visit)).await;
     let mut answers = Vec::new();
     let mut last_error = None;

@@ -269,6 +269,7 @@ fn restore(file: &Path, flags: &[String]) -> Result<ExitCode> {
     // environment that is meant for the member.
     let values = match config::parse(&flags, std::iter::empty())? {
         Invocation::Run(values) => values,
+        Invocation::Check(_) => anyhow::bail!("--check is a flag of `synod serve`"),
         Invocation::Help | Invocation::Version => {
             print::plain(usage("synod snapshot restore FILE").as_bytes());
             return Ok(ExitCode::SUCCESS);

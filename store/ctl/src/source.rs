@@ -12,27 +12,26 @@ use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_api::etcdserverpb::alarm_request::AlarmAction;
 use synod_api::mvccpb::Event;
+use synod_etcd_files::bolt::Db;
 use synod_etcd_files::contents::Auth;
 use synod_etcd_files::follow::Follower;
 use synod_etcd_files::image::{self, Hash};
+use synod_front::diagnosis::MIGRATION_MEMBER_ID;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::connection::Connection;
 use super::errors::refusal;
+use super::lease::{LEASES_PER_READER, READERS_MAX};
 use super::print::{self, say};
 use super::session::Session;
 
-/// The alarm that stops writes carries this number in place of a member id: "synod" in ASCII.
-pub(super) const MIGRATION_MEMBER_ID: u64 = 0x73_796e_6f64;
 /// The interval of progress messages.
 const REPORT_EVERY: Duration = Duration::from_secs(2);
 /// The time for which `migrate` retries an unavailable source, unless `--command-timeout` is
 /// longer. It then fails.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
-/// Connections over which `migrate` reads the leases of the source.
-const LEASE_READERS_MAX: usize = 16;
-/// The number of leases that one connection reads before a further connection is worth opening.
-const LEASES_PER_READER: usize = 64;
+/// Downloading this much of a snapshot takes about as long as reading one lease.
+const SNAPSHOT_BYTES_PER_LEASE: u64 = 100_000;
 /// The smallest key. As the end of a range it means no upper bound, so `ALL..ALL` covers all keys.
 const ALL: &[u8] = b"\0";
 
@@ -45,6 +44,8 @@ pub(super) struct Outdated(pub(super) String);
 pub(super) struct Source<'a> {
     connection: &'a Connection,
     session: Session<'a>,
+    /// The size of the last snapshot.
+    snapshot_bytes: u64,
 }
 
 pub(super) struct SourceStatus {
@@ -122,12 +123,23 @@ async fn granted_ttl(session: &mut Session<'_>, id: i64) -> Result<i64> {
 
 impl<'a> Source<'a> {
     pub(super) async fn connect(connection: &'a Connection) -> Result<Source<'a>> {
-        Ok(Source { connection, session: patient(connection, Session::open(connection).await?) })
+        let session = patient(connection, Session::open(connection).await?);
+        Ok(Source { connection, session, snapshot_bytes: 0 })
     }
 
     /// Downloads a snapshot into the temporary `file`, and loads it. Returns the copy, and its
     /// users and roles.
-    pub(super) async fn copy(&mut self, mut file: File) -> Result<(Follower, Auth)> {
+    pub(super) async fn copy(&mut self, file: File) -> Result<(Follower, Auth)> {
+        let (store, contents) = self.snapshot(file, image::read).await?;
+        Ok((Follower::new(store), contents.auth))
+    }
+
+    /// Downloads a snapshot into the temporary `file`, and decodes it with `read`.
+    async fn snapshot<T: Send + 'static>(
+        &mut self,
+        mut file: File,
+        read: fn(&Db) -> Result<T, synod_etcd_files::Error>,
+    ) -> Result<T> {
         // A snapshot holds one member's local data. After a linearizable read at that member, the
         // data includes all acknowledged writes.
         self.last_revision().await?;
@@ -153,10 +165,9 @@ impl<'a> Source<'a> {
             }
             copied => copied.map_err(name_the_role)?,
         }
-        let read = move || image::read(&image::open_file(file, Hash::Checked)?);
-        let read = tokio::task::spawn_blocking(read).await?;
-        let (store, contents) = read.context("cannot read the snapshot of the source")?;
-        Ok((Follower::new(store), contents.auth))
+        self.snapshot_bytes = bytes;
+        let read = move || read(&image::open_file(file, Hash::Checked)?);
+        tokio::task::spawn_blocking(read).await?.context("cannot read the snapshot of the source")
     }
 
     pub(super) async fn members(&mut self) -> Result<Vec<pb::Member>> {
@@ -250,15 +261,35 @@ impl<'a> Source<'a> {
         Ok(alive)
     }
 
-    /// Reads the time to live of these leases into the copy. Each lease takes one request, and the
-    /// source's writes may be stopped meanwhile, so several connections share the work.
-    pub(super) async fn read_leases(
+    /// Makes the copy's leases equal to the source's. Every lease is read again, because no event
+    /// shows that a lease was granted again with another time to live.
+    ///
+    /// The source's writes are stopped meanwhile. A snapshot has all leases, so taking one into the
+    /// temporary `file` bounds this time, however many leases there are.
+    pub(super) async fn refresh_leases(
         &mut self,
         follower: &mut Follower,
-        ids: BTreeSet<i64>,
+        file: File,
     ) -> Result<()> {
+        let alive = self.prune_leases(follower).await?;
+        let is_snapshot_faster = alive.len() > LEASES_PER_READER
+            && self.snapshot_bytes < alive.len() as u64 * SNAPSHOT_BYTES_PER_LEASE;
+        if !is_snapshot_faster {
+            return self.read_leases(follower, alive).await;
+        }
+        let leases = self.snapshot(file, image::read_without_keys).await?.leases;
+        follower.retain_leases(&leases.keys().copied().collect());
+        for (id, lease) in leases {
+            follower.grant(id, lease.ttl);
+        }
+        Ok(())
+    }
+
+    /// Reads the time to live of these leases into the copy. Each lease takes one request, and the
+    /// source's writes may be stopped meanwhile, so several connections share the work.
+    async fn read_leases(&mut self, follower: &mut Follower, ids: BTreeSet<i64>) -> Result<()> {
         let ids = Vec::from_iter(ids);
-        let parts = ids.chunks(ids.len().div_ceil(LEASE_READERS_MAX).max(LEASES_PER_READER));
+        let parts = ids.chunks(ids.len().div_ceil(READERS_MAX).max(LEASES_PER_READER));
         let connection = self.connection;
         let mut more: Vec<_> =
             (1..parts.len()).map(|_| patient(connection, Session::lazy(connection))).collect();

@@ -4,19 +4,21 @@
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
-use anyhow::Result;
+use anyhow::{Result, anyhow, bail, ensure};
 use clap::Args;
+use futures_util::future::join_all;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_backup::STANDBY;
-use synod_front::service::StatusExtension;
+use synod_front::diagnosis::{self, Diagnosis, Observation, diagnose};
+use synod_front::service::{StatusExtension, StatusRequestExtension};
 
 use super::address::Endpoint;
-use super::connection::{Client, Connection};
-use super::selection::{EndpointSelection, all_of, ask_each, visit_each};
-use super::software::{self, Software};
+use super::connection::Connection;
+use super::selection::{EndpointSelection, all_of, ask_each};
+use super::software::Software;
 use super::style::{Format, Style};
-use super::{print, response};
+use super::{faults, print, response};
 
 /// The endpoints to ask.
 #[derive(Args)]
@@ -28,34 +30,101 @@ pub struct StatusArgs {
 /// An endpoint and its response.
 type Answer = (String, pb::StatusResponse);
 
+/// An endpoint's status, with what Synod adds to it.
+type FullAnswer = (Answer, StatusExtension);
+
 /// The command `status`.
 pub(super) async fn run(connection: &Connection, asked: &StatusArgs) -> Result<ExitCode> {
-    let endpoints = asked.selection.endpoints(connection).await?;
-    let ask = async |client: &mut Client| {
-        let status = connection.ask(client, Method::Status, &pb::StatusRequest {}).await?;
-        Ok((status, extension(connection, client).await))
-    };
-    let (found, _) = visit_each(connection, &endpoints, "status", ask).await;
-    let code = all_of(found.len(), &endpoints);
-    let mut answers = Vec::new();
-    let mut software = Vec::new();
-    let mut witness = Vec::new();
-    let mut backups = Vec::new();
-    for (endpoint, (status, extension)) in found {
-        answers.push((endpoint, status));
-        software.push(Software::named_in(&extension));
-        witness.push(extension.witness);
-        backups.push(extension.backup);
-    }
-    if connection.format == Format::Json {
-        print_json(&answers, &software, &witness)?;
+    if !asked.selection.cluster {
+        let asking =
+            connection.endpoints.iter().map(|at| status_at(connection, at, Detail::Software));
+        let mut found = Vec::new();
+        for outcome in join_all(asking).await {
+            found.extend(outcome.inspect_err(print::complain));
+        }
+        let code = all_of(found.len(), &connection.endpoints);
+        print_all(connection, found, None).await?;
         return Ok(code);
     }
-    let backup = backup(connection, &answers, &backups).await;
-    let is_for_person = connection.format == Format::Simple
-        && !Style::get().is_etcdctl
-        && io::stdout().is_terminal();
-    if is_for_person {
+    let members = connection.members().await?;
+    let observed = join_all(members.into_iter().map(|member| observe(connection, member))).await;
+    let (observations, found): (Vec<_>, Vec<_>) = observed.into_iter().unzip();
+    let diagnosis = diagnose(&observations);
+    print_all(connection, found.into_iter().flatten().collect(), Some(&diagnosis)).await?;
+    Ok(if diagnosis.faults.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// What to ask a member for, beyond etcd's status.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Detail {
+    Software,
+    /// Also its report, which takes two seconds at a member that is behind.
+    Report,
+}
+
+async fn status_at(
+    connection: &Connection,
+    endpoint: &Endpoint,
+    detail: Detail,
+) -> Result<FullAnswer> {
+    let mut client = connection.connect_at(endpoint).await?;
+    let status = connection.ask(&mut client, Method::Status, &pb::StatusRequest {}).await?;
+    let request = StatusRequestExtension {
+        wants_software: true,
+        wants_report: detail == Detail::Report,
+        ..Default::default()
+    };
+    let extension = connection.ask(&mut client, Method::Status, &request).await?;
+    Ok(((endpoint.to_string(), status), extension))
+}
+
+/// Asks a member at its client URL.
+async fn observe(connection: &Connection, listed: pb::Member) -> (Observation, Option<FullAnswer>) {
+    let asking = async {
+        let Some(endpoint) = Endpoint::of_member(&listed, connection.has_tls()) else {
+            bail!("it has not published a client URL, and may never have reached this cluster")
+        };
+        let found = status_at(connection, &endpoint, Detail::Report).await?;
+        // Members that advertise one URL, such as the default, would all seem to be alive.
+        let ((_, status), _) = &found;
+        let other = member(status);
+        ensure!(other == listed.id, "member {other:x} answers at its client URL {endpoint}");
+        Ok(found)
+    };
+    let found = asking.await;
+    let answer = match &found {
+        Ok(((_, status), extension)) => {
+            diagnosis::Answer::Report(Box::new(faults::report_of(status, extension)))
+        }
+        Err(error) => diagnosis::Answer::Silent(format!("{error:#}")),
+    };
+    let pb::Member { id, name, client_urls, is_learner, .. } = listed;
+    (Observation::new(id, &name, client_urls, is_learner, answer), found.ok())
+}
+
+/// Prints the diagnosis, if there is one, and then the answers.
+async fn print_all(
+    connection: &Connection,
+    found: Vec<FullAnswer>,
+    diagnosis: Option<&Diagnosis>,
+) -> Result<()> {
+    let (answers, extensions): (Vec<_>, Vec<_>) = found.into_iter().unzip();
+    let backup = backup(connection, &answers, &extensions).await;
+    if connection.format == Format::Json {
+        // Standard output has only the members that answer, and so nothing if none does.
+        for fault in diagnosis.iter().flat_map(|diagnosis| &diagnosis.faults) {
+            print::complain(&anyhow!("{}", fault.message));
+        }
+        return print_json(&answers, &extensions, backup.as_deref(), diagnosis);
+    }
+    let is_simple = connection.format == Format::Simple;
+    let is_for_script = is_simple && !io::stdout().is_terminal();
+    // A script that reads the rows of a healthy cluster gets nothing else.
+    if let Some(diagnosis) = diagnosis.filter(|it| !is_for_script || !it.faults.is_empty()) {
+        faults::print(diagnosis);
+    }
+    let software = extensions.iter().map(Software::named_in).collect();
+    if is_simple && !is_for_script {
         print_for_person(connection, &answers, software).await;
     } else {
         // New columns go to the end, because scripts select columns by their position.
@@ -70,8 +139,9 @@ pub(super) async fn run(connection: &Connection, asked: &StatusArgs) -> Result<E
     if let Some(backup) = backup {
         print::say(&format!("backup: {backup}"));
     }
+    let witness: Vec<String> = extensions.into_iter().map(|extension| extension.witness).collect();
     print_witness(&answers, &witness);
-    Ok(code)
+    Ok(())
 }
 
 /// Prints a table with the members' names. It has only the columns that fit a terminal, and the
@@ -134,12 +204,6 @@ fn print_witness(answers: &[Answer], lines: &[String]) {
     }
 }
 
-/// What Synod adds to a member's status; empty if the member does not say.
-async fn extension(connection: &Connection, client: &mut Client) -> StatusExtension {
-    let answer = tokio::time::timeout(connection.timeout, software::extension(client)).await;
-    answer.ok().flatten().unwrap_or_default()
-}
-
 fn status_row((endpoint, answer): &Answer, software: Option<Software>) -> Vec<String> {
     let mut row = vec![
         endpoint.clone(),
@@ -156,21 +220,32 @@ fn status_row((endpoint, answer): &Answer, software: Option<Software>) -> Vec<St
     row
 }
 
-/// Prints the answers for a program. Only plain JSON under the name `synod` has room for the
-/// protocol, the release and the witness.
-fn print_json(answers: &[Answer], software: &[Option<Software>], witness: &[String]) -> Result<()> {
+/// Prints the answers for a program. Only JSON has room for what Synod adds. Scripts expect an
+/// array of members, so each entry repeats the backup's state and the diagnosis.
+fn print_json(
+    answers: &[Answer],
+    extensions: &[StatusExtension],
+    backup: Option<&str>,
+    diagnosis: Option<&Diagnosis>,
+) -> Result<()> {
     if Style::get().is_etcdctl || Style::get().format != Format::Json {
         return print::json_of_each("Status", Method::Status, answers);
     }
     let written = response::written_of_each("Status", Method::Status, answers)?;
     let mut entries: Vec<serde_json::Value> = serde_json::from_slice(&written)?;
-    for ((entry, software), witness) in entries.iter_mut().zip(software).zip(witness) {
-        if !witness.is_empty() {
-            entry["Witness"] = witness.as_str().into();
+    for (entry, extension) in entries.iter_mut().zip(extensions) {
+        for (name, text) in [
+            ("Witness", extension.witness.as_str()),
+            ("Protocol", &extension.protocol),
+            ("Release", &extension.release),
+            ("Backup", backup.unwrap_or_default()),
+        ] {
+            if !text.is_empty() {
+                entry[name] = text.into();
+            }
         }
-        if let Some(software) = software {
-            entry["Protocol"] = software.protocol.as_str().into();
-            entry["Release"] = software.release.as_str().into();
+        if let Some(diagnosis) = diagnosis {
+            entry["Cluster"] = serde_json::to_value(diagnosis)?;
         }
     }
     print::say(&serde_json::Value::from(entries).to_string());
@@ -178,8 +253,13 @@ fn print_json(answers: &[Answer], software: &[Option<Software>], witness: &[Stri
 }
 
 /// The state of the continuous backup, if there is one. The leader knows it, and need not be among
-/// the endpoints. `lines` has what each of those has said, which is empty without a backup.
-async fn backup(connection: &Connection, answers: &[Answer], lines: &[String]) -> Option<String> {
+/// the endpoints.
+async fn backup(
+    connection: &Connection,
+    answers: &[Answer],
+    extensions: &[StatusExtension],
+) -> Option<String> {
+    let lines: Vec<String> = extensions.iter().map(|extension| extension.backup.clone()).collect();
     let is_of_uploader = |line: &String| !line.is_empty() && line != STANDBY;
     if let Some(line) = lines.iter().find(|line| is_of_uploader(line)) {
         return Some(line.clone());
@@ -188,8 +268,9 @@ async fn backup(connection: &Connection, answers: &[Answer], lines: &[String]) -
         return None;
     }
     let ask = async |url: &str| {
-        let mut client = connection.connect_at(&Endpoint::parse(url).ok()?).await.ok()?;
-        Some(extension(connection, &mut client).await.backup)
+        let (_, extension) =
+            status_at(connection, &Endpoint::parse(url).ok()?, Detail::Software).await.ok()?;
+        Some(extension.backup)
     };
     // Only members that do not upload (standby) have answered. Ask their leader, or every member if
     // one of them knows no leader (id 0).

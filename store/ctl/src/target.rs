@@ -84,6 +84,12 @@ impl Target {
     }
 }
 
+/// Parses a time to live: whole seconds, or a duration with a unit.
+pub(super) fn ttl(word: &str) -> Result<i64, String> {
+    synod_front::flag_values::time_in(std::time::Duration::from_secs(1), "", word, 1, i64::MAX)
+        .map_err(|_| "expected whole seconds from 1 on, such as 60, 5m or 1d".to_owned())
+}
+
 /// Parses seconds, or a duration with a unit as etcdctl accepts it.
 pub(super) fn seconds(word: &str) -> Result<f64, String> {
     let plain = word.parse().ok().filter(|seconds: &f64| seconds.is_finite());

@@ -35,7 +35,7 @@ const POLLS_KEPT: usize = 500;
 #[derive(Args)]
 pub struct Top {
     /// Polling interval, in seconds
-    #[arg(long, default_value_t = 1.0, allow_negative_numbers = true)]
+    #[arg(long, default_value_t = 1.0, value_parser = super::target::seconds, allow_negative_numbers = true)]
     every: f64,
     /// Poll twice, print a table, and exit
     #[arg(long)]
@@ -75,6 +75,7 @@ pub(super) async fn run(connection: &Connection, top: &Top) -> Result<ExitCode> 
 fn write(connection: &Connection, content: ScreenContent) {
     let head = HEAD.map(|(name, _)| name);
     let client_head = busiest::COLUMNS.map(|(name, _)| name);
+    let watch_head = busiest::WATCH_COLUMNS.map(|(name, _)| name);
     if connection.format != Format::Json {
         print::table(&head, content.rows.into_iter().map(Vec::from).collect());
         let summary = software::summary(content.software.iter().flatten());
@@ -89,6 +90,10 @@ fn write(connection: &Connection, content: ScreenContent) {
                 "No clients are listed: only Synod lists them, and with authentication only for root."
             );
         }
+        if !content.watches.is_empty() {
+            print::say("Most watches:");
+            print::table(&watch_head, content.watches.into_iter().map(Vec::from).collect());
+        }
         return;
     }
     let object = |head: &[&str], cells: &[String]| {
@@ -98,6 +103,8 @@ fn write(connection: &Connection, content: ScreenContent) {
         let clients = content.clients.iter().filter(|client| client[busiest::MEMBER] == row[0]);
         let mut member = object(&head, row);
         member["clients"] = clients.map(|client| object(&client_head, client)).collect();
+        let holders = content.watches.iter().filter(|holder| holder[busiest::MEMBER] == row[0]);
+        member["watch_holders"] = holders.map(|holder| object(&watch_head, holder)).collect();
         if let Some(Some(software)) = content.software.get(place) {
             member["protocol"] = software.protocol.as_str().into();
             member["release"] = software.release.as_str().into();
@@ -214,15 +221,16 @@ impl Cluster {
         let unstarted =
             self.members.iter().filter(|member| member.client_urls.is_empty()).map(unstarted);
         let rows: Vec<Cells> = rows.chain(unstarted).collect();
-        let clients = busiest::rows(
-            all.iter().zip(&rows).filter_map(|(at, row)| Some((&*row[0], &polls.get(at)?.clients))),
-        );
+        let reports =
+            all.iter().zip(&rows).filter_map(|(at, row)| Some((&*row[0], &polls.get(at)?.clients)));
+        let clients = busiest::rows(reports.clone());
+        let watches = busiest::watch_rows(reports);
         let errors: Vec<&str> =
             polls.values().flat_map(|poll| &poll.status.errors).map(String::as_str).collect();
         let errors = errors.join("; ");
         let software = all.iter().map(|at| polls.get(at)?.software.clone()).collect();
         self.polls = polls;
-        ScreenContent { rows, calls, clients, errors, software }
+        ScreenContent { rows, calls, clients, watches, errors, software }
     }
 
     /// Remembers IDs and the member list, so that a member that stops responding keeps its name.

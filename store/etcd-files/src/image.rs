@@ -192,6 +192,14 @@ pub fn read_in(db: &Db, scratch: &Path) -> Result<(Store, Contents), Error> {
     Ok((store, contents))
 }
 
+/// Reads all but the keys: the leases, the users and so on.
+///
+/// # Errors
+/// If the file cannot be read, is damaged or is not etcd's.
+pub fn read_without_keys(db: &Db) -> Result<Contents, Error> {
+    schema::read(db, |_| Ok(()))
+}
+
 /// One moment's state, to be written as a storage file of etcd.
 #[derive(Clone, Debug)]
 pub struct Image {

@@ -40,6 +40,7 @@ use crate::call::session::Place;
 use crate::call::stream::{Handler, Inbox, Outbox};
 use crate::call::wakers::WatchWakers;
 use crate::contract::Contract;
+use crate::diagnosis::{MemberReport, Observation};
 use crate::fairness::{ClientId, Flow};
 use crate::metrics::Page;
 use crate::options::Options;
@@ -188,6 +189,18 @@ pub trait Backend: Send + Sync + 'static {
     /// One line about the witness of a two-member cluster, if there is one. It may lock the store.
     fn witness_status(&self) -> Option<String> {
         None
+    }
+
+    /// This member's state, for [`diagnose`](crate::diagnosis::diagnose). It needs no quorum.
+    /// `None` for a backend that is no member.
+    fn report(&self) -> BoxFuture<'_, Option<MemberReport>> {
+        Box::pin(std::future::ready(None))
+    }
+
+    /// The reports of all members, by ascending ID. It needs no quorum, and waits a few seconds at
+    /// most. Empty for a backend that is no member.
+    fn cluster_reports(&self) -> BoxFuture<'_, Vec<Observation>> {
+        Box::pin(std::future::ready(Vec::new()))
     }
 
     /// Whether the witness has yet to confirm that this member has caught up with its peer.

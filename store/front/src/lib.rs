@@ -39,6 +39,7 @@
 //! | [`call`] | the parts of a call, over any transport |
 //! | [`fairness`] | sharing capacity under overload |
 //! | [`contract`] | the guarantees of a protocol, and the errors for the rest |
+//! | [`diagnosis`] | the rules for what is wrong with a cluster |
 //! | [`intercept`] | the demo's hook for recording and forging responses |
 //! | [`spans`] | distributed tracing |
 //! | [`metrics`], [`status`], [`flag_values`], `background` | metrics, gRPC status, parsing of flags, background threads |
@@ -54,6 +55,7 @@ pub mod call;
 pub mod contract;
 pub mod convert;
 mod deletions;
+pub mod diagnosis;
 pub mod fairness;
 pub mod flag_values;
 pub mod fuzzing;

@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Request, StatusCode, header};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -30,6 +30,7 @@ use tokio_util::either::Either;
 
 use crate::call::origin::Remote;
 use crate::call::stream::poll_once;
+use crate::http::half_close::{EndOfInput, HalfClosable};
 use crate::http::{Front, Scope, date, route};
 use crate::tls::{self, PlainText, Stream};
 use crate::websocket;
@@ -292,9 +293,15 @@ async fn serve_http1(
     let closing = stopping.clone();
     // The request that has turned the connection into a WebSocket.
     let upgrade = Mutex::new(None);
+    let end = Arc::new(EndOfInput::default());
+    let stream = HalfClosable { stream, end: end.clone() };
     let service = service_fn(|mut request: Request<Incoming>| {
         request.extensions_mut().insert(remote.clone());
+        let is_for_page = request.method().is_safe() && request.body().is_end_stream();
+        // This must precede the future, because hyper reads again before it polls that.
+        let hidden_end = is_for_page.then(|| end.hide());
         async {
+            let _hidden_end = hidden_end;
             if let Some(method) = websocket::requested_method(front, &request) {
                 let mut request = request.map(drop);
                 let response = websocket::handshake(front, &mut request);

@@ -107,9 +107,9 @@ pub struct Metrics {
     pub tracer: Option<std::sync::Arc<Tracer>>,
     /// The calls by client version. There are few enough entries for a linear search.
     client_versions: Mutex<Vec<VersionCount>>,
-    /// Bytes of the request messages of gRPC calls and streams. JSON is not counted.
+    /// Bytes of the request messages of calls and streams. JSON counts as protobuf, as in etcd.
     pub received_bytes: AtomicU64,
-    /// Bytes of the response messages of gRPC calls and streams. JSON is not counted.
+    /// Bytes of the response messages of calls and streams. JSON counts as protobuf, as in etcd.
     pub sent_bytes: AtomicU64,
     /// Successful `/health` checks.
     pub health_successes: AtomicU64,
@@ -119,8 +119,6 @@ pub struct Metrics {
     checks: Mutex<HashMap<(&'static str, &'static str), [u64; 2], RandomState>>,
     /// Read barriers refused or timed out.
     pub read_barriers_failed: AtomicU64,
-    /// Leases renewed through this member.
-    pub leases_renewed: AtomicU64,
     /// Proposals in flight.
     pub proposals_pending: AtomicU64,
     /// Proposals that were refused or failed without a reply from the store.
@@ -159,7 +157,6 @@ impl Metrics {
             health_failures: AtomicU64::new(0),
             checks: Mutex::default(),
             read_barriers_failed: AtomicU64::new(0),
-            leases_renewed: AtomicU64::new(0),
             proposals_pending: AtomicU64::new(0),
             proposals_failed: AtomicU64::new(0),
         }
@@ -187,9 +184,7 @@ impl Metrics {
         client_version: Option<&str>,
     ) -> Tally {
         let number = self.started[method as usize].fetch_add(1, Relaxed);
-        if let Some(version) = client_version {
-            self.count_client(method, version);
-        }
+        self.count_client(method, client_version.unwrap_or("unknown"));
         let is_sampled = self.handling.is_some() || number.is_multiple_of(SAMPLED_EVERY);
         Tally {
             metrics: self.clone(),
@@ -260,27 +255,9 @@ impl Metrics {
         }
     }
 
-    /// Writes the counts and the latencies of operations.
+    /// Writes the latencies of operations.
     fn write_operations(&self, page: &mut Page) {
-        // etcd counts in its store; this counts the successful calls of this member's clients.
-        for (name, method) in [
-            ("etcd_mvcc_range_total", Method::Range),
-            ("etcd_mvcc_put_total", Method::Put),
-            ("etcd_mvcc_delete_total", Method::DeleteRange),
-            ("etcd_mvcc_txn_total", Method::Txn),
-            ("etcd_debugging_lease_granted_total", Method::LeaseGrant),
-            ("etcd_debugging_lease_revoked_total", Method::LeaseRevoke),
-        ] {
-            let done = self.handled[method as usize][Code::Ok as usize].load(Relaxed);
-            page.counter(
-                name,
-                &format!("Total number of {} calls from this member's clients.", method.name()),
-                done,
-            );
-        }
         unlabelled! { page;
-            /// The number of renewed leases, by clients of this member.
-            counter "etcd_debugging_lease_renewed_total" = self.leases_renewed.load(Relaxed);
             /// The latency of a sample of Range calls.
             histogram "synod_read_duration_seconds" = &self.read_latency;
             /// The latency of a sample of Put, DeleteRange and Txn calls.
@@ -388,14 +365,12 @@ impl Tally {
 
     /// Ends the call with the status code of its response.
     pub fn end_with(self, answer: &Result<Payload, Status>) {
-        if let Ok(payload) = answer {
-            self.metrics.sent_bytes.fetch_add(payload.len() as u64, Relaxed);
-        }
         self.end_with_length(answer.as_ref().map(Payload::len));
     }
 
-    /// Ends the call with the length of its response, without counting that as gRPC traffic.
+    /// Ends the call with the length of its response.
     pub(crate) fn end_with_length(mut self, answer: Result<usize, &Status>) {
+        self.metrics.sent_bytes.fetch_add(answer.unwrap_or(0) as u64, Relaxed);
         self.record.response_bytes = answer.unwrap_or(0) as u32;
         self.code = answer.map_or_else(|status| status.code, |_| Code::Ok);
         if let Err(status) = answer
@@ -420,6 +395,9 @@ impl Drop for Tally {
             }
             match self.record.method {
                 Method::Range => self.metrics.read_latency.observe(took),
+                Method::Txn if self.record.is_read_only_txn => {
+                    self.metrics.read_latency.observe(took)
+                }
                 Method::Put | Method::DeleteRange | Method::Txn => {
                     self.metrics.write_latency.observe(took)
                 }

@@ -50,6 +50,7 @@ pub mod auth;
 mod by_value;
 mod compare;
 mod copier;
+pub mod counts;
 mod crc;
 mod deletion;
 pub mod error;

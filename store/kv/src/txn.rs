@@ -91,7 +91,7 @@ impl Txn {
 /// The chosen branch of a transaction and of each nested one, in execution order: true for
 /// `success`. Every walk over the transaction takes one element when it enters a level.
 #[derive(Debug, Default)]
-pub(crate) struct Path(Vec<bool>);
+pub(crate) struct Path(pub(crate) Vec<bool>);
 
 /// Decides the branches of a transaction.
 pub(crate) fn decide(view: &View, values: &PrefetchedValues, txn: &Txn) -> Result<Path, OpError> {
@@ -182,7 +182,7 @@ pub(crate) fn kept_value(
 }
 
 impl Txn {
-    fn branch(&self, holds: bool) -> &[TxnOp] {
+    pub(crate) fn branch(&self, holds: bool) -> &[TxnOp] {
         if holds { &self.success } else { &self.failure }
     }
 }

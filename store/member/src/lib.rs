@@ -36,6 +36,7 @@ pub mod config;
 pub mod contract;
 
 pub mod chain;
+mod check;
 #[cfg(test)]
 mod cold_reads;
 mod error;
@@ -47,6 +48,7 @@ mod layout;
 mod listeners;
 mod member;
 mod memory;
+pub mod migration;
 #[cfg(feature = "mutants")]
 mod mutant;
 mod node;
@@ -64,6 +66,7 @@ mod start;
 mod stop;
 mod take_over;
 
+pub use check::check;
 pub use error::{DataDirError, MemberError};
 pub use layout::has_member;
 pub use member::Member;

@@ -33,12 +33,12 @@ use crate::config::Settings;
 use crate::error::MemberError;
 use crate::identity_file::Membership;
 use crate::layout::{self, LayoutLock};
-use crate::listeners::{listen_all, listen_peers};
+use crate::listeners::{check_schemes, listen_all, listen_peers};
 use crate::node::decoding::Decoding;
 use crate::node::machine::SharedMachine;
 use crate::node::service::{StoreService, known_peers};
 use crate::node::space::{self, Sealer};
-use crate::node::{Handle, corruption, housekeeping, root_user, scrub, value_repair};
+use crate::node::{Handle, corruption, housekeeping, root_user, scrub, survey, value_repair};
 use crate::open::{OpenedStorage, continue_alone, open, options_of};
 use crate::protocol;
 use crate::replace::{self, join_handler::JoinHandler};
@@ -47,7 +47,7 @@ use crate::second_cluster::listed_peers::{self, ListedPeers};
 use crate::second_cluster::record::RecordKeeper;
 use crate::start::{Launch, Starter};
 use crate::stop::{STOP_MAX, StopRequest, Stopper};
-use crate::{gate, remedy, take_over};
+use crate::{gate, migration, remedy, take_over};
 
 /// How long requests in flight may take after the member was asked to stop. Their connections are
 /// then closed.
@@ -218,6 +218,11 @@ async fn serve(
     // 1. Bind the ports. A restore or an admission can take long, so the client ports then come
     //    afterwards: a client is better refused than kept waiting.
     replace::check_flags(settings)?;
+    check_schemes(settings)?;
+    tokio::select! {
+        free = migration::await_ports(settings) => free?,
+        _ = stopped.wait_for(|stop| *stop) => return Ok(()),
+    }
     let listen_for_clients = || ClientPorts::listen(settings, client_tls.as_ref());
     let may_take_long = settings.auto_replace || settings.restore.is_some();
     let early_ports = if may_take_long { None } else { Some(listen_for_clients()?) };
@@ -259,7 +264,7 @@ async fn serve(
     log_start(settings, &membership, &directory.found);
 
     // 5. Prepare what the replica starts with.
-    let node = new_handle(settings, &membership, &machine);
+    let node = new_handle(settings, &membership, &machine, security.clone());
     let config = protocol_config(settings, &membership, &node)?;
     enable_signing(settings, &config.options, &node);
     if forces {
@@ -394,7 +399,12 @@ fn log_start(settings: &Settings, membership: &Membership, found: &Recovered<Any
 }
 
 /// Creates the handle through which clients and tasks reach the store and the engine.
-fn new_handle(settings: &Settings, membership: &Membership, machine: &SharedMachine) -> Handle {
+fn new_handle(
+    settings: &Settings,
+    membership: &Membership,
+    machine: &SharedMachine,
+    security: Arc<PeerSecurity>,
+) -> Handle {
     let founders = membership.founders.iter().map(|(id, name, urls)| MemberInfo {
         id: *id,
         name: name.clone(),
@@ -408,6 +418,7 @@ fn new_handle(settings: &Settings, membership: &Membership, machine: &SharedMach
         crate::contract::of(settings.protocol, &settings.protocol_flags),
         machine.store.clone(),
         founders.collect(),
+        security,
     )
 }
 
@@ -515,6 +526,7 @@ async fn announce_readiness(
             // The receiver may be gone.
             let _ = sender.send(());
         }
+        migration::complete(settings).await;
         if settings.root_password.is_some() {
             root_user::warn_when_disabled(node).await;
         }
@@ -651,6 +663,7 @@ fn serve_clients(
 fn start_tasks(settings: &Settings, node: &Handle) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(housekeeping::keep_quota(node.clone(), settings.upkeep.quota_bytes.unwrap_or(0)));
+    tasks.spawn(survey::watch(node.clone()));
     tasks.spawn(housekeeping::watch_disk(node.clone()));
     tasks.spawn(housekeeping::disarm_needless_alarms(node.clone()));
     tasks.spawn(housekeeping::compact(node.clone(), settings.upkeep.compaction));

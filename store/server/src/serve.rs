@@ -4,11 +4,11 @@
 use std::ops::ControlFlow;
 use std::process::ExitCode;
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
 use synod_ctl::member_flags;
 use synod_front::service::ETCD_VERSION;
 use synod_member::Member;
-use synod_member::config::{self, Invocation, Settings};
+use synod_member::config::{self, Invocation, Settings, Values};
 use synod_net::threads;
 
 use crate::notify::{self, State};
@@ -73,6 +73,12 @@ fn prepare(name: Name, arguments: &[String]) -> ControlFlow<ExitCode, Settings> 
     };
     let mut values = match member_flags::read(arguments) {
         Ok(Invocation::Run(values)) => values,
+        Ok(Invocation::Check(values)) => {
+            return match check(name, values) {
+                Ok(()) => ControlFlow::Break(ExitCode::SUCCESS),
+                Err(wrong) => refuse(format!("{wrong:#}")),
+            };
+        }
         Ok(Invocation::Help) => {
             print!("{}", config::usage(name.program()));
             return ControlFlow::Break(ExitCode::SUCCESS);
@@ -102,6 +108,34 @@ fn prepare(name: Name, arguments: &[String]) -> ControlFlow<ExitCode, Settings> 
         tracing::warn!("{warning}");
     }
     ControlFlow::Continue(settings)
+}
+
+/// `--check`: prints that the member can start, or fails with the reason why it cannot.
+fn check(name: Name, mut values: Values) -> anyhow::Result<()> {
+    // Discovery by a token would register this member.
+    if values.get("discovery-token").is_empty() {
+        discovery::fill_in(&mut values, name.suffix())?;
+    }
+    let settings = Settings::from_values(&values, name.suffix())?;
+    for warning in values.warnings().iter().chain(&settings.remarks) {
+        logging::print_error(&format!("warning: {warning}"));
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    // The error's text has its causes already.
+    let in_use = runtime
+        .block_on(synod_member::check(&settings, &[]))
+        .map_err(|wrong| anyhow!("{wrong}"))?;
+    let in_use: Vec<String> = in_use.iter().map(ToString::to_string).collect();
+    if in_use.is_empty() {
+        println!("{} can start", settings.name);
+    } else {
+        println!(
+            "{} can start once the running member has freed {}",
+            settings.name,
+            in_use.join(", ")
+        );
+    }
+    Ok(())
 }
 
 fn print_version(name: Name) {

@@ -262,3 +262,54 @@ fn the_alarm_is_disarmed_meanwhile() {
     assert!(!is_success && said.contains("its alarm was disarmed"), "{said}");
     assert!(!new.members[0].data.exists());
 }
+
+/// The alarm does not stop changes of users. One that comes after the first comparison under the
+/// alarm, while the destination is written, leads to a new copy.
+#[test]
+fn users_change_during_the_last_step() {
+    let (_old, port) = source(&[]);
+    for name in ["stays", "former"] {
+        call(port, "auth/user/add", json!({ "name": name, "password": "p" }));
+    }
+    let delete = move || drop(call(port, "auth/user/delete", json!({ "name": "former" })));
+    let (_new, port) = migrate(port, &[], 2, before("HashKV", delete));
+    assert_eq!(call(port, "auth/user/list", json!({}))["users"], json!(["stays"]));
+}
+
+/// Many leases are not read one by one, and a lease that was granted again still has its new TTL.
+#[test]
+fn many_leases_take_no_request_each() {
+    let (_old, port) = source(&[]);
+    let grant = move |id, ttl| call(port, "lease/grant", json!({ "ID": id, "TTL": ttl }));
+    (1..=100).for_each(|id| drop(grant(id, 1000)));
+    let mut change = before(ALARM, move || {
+        call(port, "lease/revoke", json!({ "ID": 1 }));
+        grant(1, 5000);
+        grant(101, 7000);
+    });
+    let reads = Arc::new(Mutex::new(0));
+    let counted = reads.clone();
+    let hook = move |bytes: &mut [u8]| {
+        *counted.lock().expect("a count") += usize::from(find(bytes, "LeaseTimeToLive").is_some());
+        change(bytes);
+    };
+    let (_new, port) = migrate(port, &[], 1, Box::new(hook));
+    assert_eq!(*reads.lock().expect("a count"), 0);
+    let ttl = |id| number(&call(port, "lease/timetolive", json!({ "ID": id }))["grantedTTL"]);
+    assert_eq!([1, 2, 101].map(ttl), [5000, 1000, 7000]);
+}
+
+/// A rehearsal forecasts the pause, raises no alarm, and leaves no data directory.
+#[test]
+fn a_rehearsal_changes_nothing() {
+    let (old, port) = source(&[]);
+    let new = Cluster::prepare(1, &[]);
+    let mut command = Command::new(SYNOD);
+    command.args(["migrate", "--dry-run", "--from", &old.endpoints(), "--"]);
+    let (status, said) = ended(command.args(new.members[0].flags()));
+    assert!(status.success() && said.contains("would refuse writes for about"), "{said}");
+    assert!(!new.members[0].data.exists());
+    let page = old.members[0].client().page("/metrics").expect("metrics");
+    assert!(!page.contains("grpc_code=\"OK\",grpc_method=\"Alarm\""));
+    put(port, "k", 0);
+}

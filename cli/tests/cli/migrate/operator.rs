@@ -5,8 +5,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
+use serde_json::json;
+use synod_rig::Program;
+
 use crate::common::authority::Authority;
-use crate::common::{Cluster, SYNOD, base64, ended, free_ports};
+use crate::common::{Cluster, Process, SYNOD, base64, ended, free_ports, installed_or_skip, until};
 
 fn migrate(source: &Cluster) -> Command {
     let mut command = Command::new(SYNOD);
@@ -145,4 +148,70 @@ fn the_way_back_works_over_tls() {
         Command::new("/bin/sh").args(["-c", way_back.expect("a command")]).env("PATH", programs),
     );
     old.members[0].client().put("k", "v").expect("the source takes writes again");
+}
+
+/// A member that could not start is found while the source takes writes.
+#[test]
+fn the_new_member_is_checked_first() {
+    let (old, new) = (Cluster::start(1, &[]), Cluster::prepare(1, &[]));
+    let [certificate, _] = Authority::new(new.directory(), "ca").sign(new.directory(), "a");
+    let other = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let taken = format!("--listen-metrics-urls=http://{}", other.local_addr().expect("an address"));
+    let no_key = [format!("--cert-file={certificate}"), format!("--key-file={certificate}")];
+    for flags in [&no_key[..], &[taken]] {
+        let (status, said) =
+            ended(migrate(&old).args(["--now", "--"]).args(new.members[0].flags()).args(flags));
+        assert!(!status.success() && said.contains("the new member could not start"), "{said}");
+    }
+    old.members[0].client().put("k", "v").expect("the source takes writes");
+}
+
+/// The new member waits for the ports of the source, and `--wait` then reports the whole pause. At
+/// later starts, a port in use is an error again.
+#[test]
+fn the_new_member_takes_over_the_ports() {
+    let (old, new) = (Cluster::start(1, &[]), Cluster::prepare(1, &[]));
+    let member = &new.members[0];
+    old.members[0].client().put("k", "v").expect("a write");
+    member.add_flags([format!("--listen-client-urls=http://{}", old.endpoints())]);
+    succeeds(migrate(&old).args(["--now", "--"]).args(member.flags()));
+    member.start();
+    until("the member waits", || member.log_so_far().contains("waiting for a port that is in use"));
+    old.members[0].kill();
+    let mut wait = Command::new(SYNOD);
+    let (status, said) =
+        Process::piped(wait.args(["migrate", "--wait", "--"]).args(member.flags())).finish();
+    assert!(status.success(), "{said}");
+    assert!(succeeds(&mut wait).contains("writes were paused for"));
+    assert_eq!(old.members[0].client().read("k").expect("a read"), Some(base64("v")));
+    let (status, said) = member.run_to_the_end("--log-level=warn");
+    assert!(!status.success() && said.contains("cannot listen"), "{said}");
+}
+
+/// etcd refuses a token of Synod at once, and does not wait for the index in it.
+#[test]
+fn etcd_refuses_the_tokens_of_synod() {
+    if !installed_or_skip("etcd", "--version") {
+        return;
+    }
+    let etcd = Cluster::of(Program::etcd(Path::new("etcd")).expect("etcd"), 1);
+    etcd.start_all();
+    let synod = Cluster::start(1, &["--bcrypt-cost=4"]);
+    let root = json!({ "name": "root", "password": "p" });
+    for cluster in [&etcd, &synod] {
+        let mut client = cluster.members[0].client();
+        until("it serves", || client.put("k", "v").is_ok());
+        client.call("/v3/auth/user/add", &root).expect("a user");
+        client
+            .call("/v3/auth/user/grant", &json!({ "user": "root", "role": "root" }))
+            .expect("a role");
+        client.call("/v3/auth/enable", &json!({})).expect("enabled");
+    }
+    // Each login raises the index, until it is far above etcd's.
+    let logins =
+        std::iter::repeat_with(|| synod.members[0].client().call("/v3/auth/authenticate", &root));
+    let login = logins.take(30).last().expect("a login").expect("accepted");
+    let token = login["token"].as_str().expect("a token");
+    let refusal = etcd.members[0].client().with_header("Authorization", token).put("k", "v");
+    assert!(format!("{refusal:?}").contains("invalid auth token"), "{refusal:?}");
 }

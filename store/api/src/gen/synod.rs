@@ -65,6 +65,19 @@ pub struct ClientLoad {
     #[prost(int64, tag = "6")]
     pub refusals: i64,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchHolder {
+    /// As in ClientLoad.
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    /// HOST:PORT, or HOST if the user has watches on several connections from there.
+    #[prost(string, tag = "2")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(int64, tag = "3")]
+    pub watches: i64,
+    #[prost(int64, tag = "4")]
+    pub streams: i64,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClientsResponse {
     #[prost(message, optional, tag = "1")]
@@ -75,6 +88,9 @@ pub struct ClientsResponse {
     /// The time that the counts cover.
     #[prost(int64, tag = "3")]
     pub milliseconds: i64,
+    /// The clients with the most open watches first.
+    #[prost(message, repeated, tag = "4")]
+    pub watch_holders: ::prost::alloc::vec::Vec<WatchHolder>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UsageRequest {

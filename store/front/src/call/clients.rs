@@ -84,7 +84,7 @@ pub(crate) struct ClientName {
 }
 
 impl ClientName {
-    fn without_port(&self) -> ClientName {
+    pub(super) fn without_port(&self) -> ClientName {
         let host = self.address.rsplit_once(':').map_or(&*self.address, |(host, _)| host);
         ClientName { user: self.user.clone(), address: host.into() }
     }

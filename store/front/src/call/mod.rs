@@ -21,3 +21,4 @@ pub(crate) mod record;
 pub mod session;
 pub mod stream;
 pub mod wakers;
+pub(crate) mod watch_holders;

@@ -10,5 +10,5 @@ pub use ids::{added_member_id, first_eight};
 pub(crate) use secrets::for_strangers;
 pub use secrets::without_secrets;
 pub use synod_net::{Address, ConfigError, Place, Scheme};
-pub use units::{boolean, duration, integer};
+pub use units::{boolean, duration, integer, size, time_in};
 pub use urls::{bind_list, list};

@@ -1,11 +1,14 @@
 //! Values in Go's syntax: durations such as `1h15m30.5s`, booleans, and integers with a range.
+//! Sizes and times may also have units.
 
 use std::time::Duration;
+
+use bytesize::ByteSize;
 
 use super::ConfigError;
 
 /// Parses a Go duration: a sum of numbers with the units `ns us ms s m h`, or a bare `0`; never
-/// negative.
+/// negative. Unlike Go, it also takes days (`d`).
 ///
 /// # Errors
 /// One sentence with the allowed values.
@@ -40,6 +43,7 @@ pub fn duration(flag: &str, text: &str) -> Result<Duration, ConfigError> {
             "s" => 1e9,
             "m" => 60e9,
             "h" => 3600e9,
+            "d" => 86_400e9,
             _ => return Err(wrong("the unit is unknown")),
         };
         total += number * nanos;
@@ -76,9 +80,65 @@ pub fn integer(flag: &str, text: &str, min: i64, max: i64) -> Result<i64, Config
     })
 }
 
+/// Parses a number of bytes in `min..=max`, which may have a unit, as in `8GiB` or `500MB`.
+///
+/// # Errors
+/// One sentence with the allowed values.
+pub fn size(flag: &str, text: &str, min: i64, max: i64) -> Result<i64, ConfigError> {
+    if text.parse::<i128>().is_ok() {
+        return integer(flag, text, min, max);
+    }
+    let has_unit = text.trim_end().ends_with(char::is_alphabetic);
+    let size = text.trim().parse::<ByteSize>().ok().filter(|_| has_unit);
+    let bytes = size.and_then(|size| i64::try_from(size.as_u64()).ok());
+    bytes.filter(|bytes| (min..=max).contains(bytes)).ok_or_else(|| {
+        ConfigError::new(format!(
+            "--{flag}={text}: expected {min} to {max} bytes, as a whole number or a size such as 1MiB"
+        ))
+    })
+}
+
+/// Parses a whole number of `unit`s in `min..=max`, or a duration that is one, such as `5m`.
+///
+/// # Errors
+/// One sentence with the allowed values.
+pub fn time_in(
+    unit: Duration,
+    flag: &str,
+    text: &str,
+    min: i64,
+    max: i64,
+) -> Result<i64, ConfigError> {
+    let Ok(nanos) = duration(flag, text).map(|duration| duration.as_nanos()) else {
+        return integer(flag, text, min, max);
+    };
+    let count = i64::try_from(nanos / unit.as_nanos()).unwrap_or(i64::MAX);
+    if !nanos.is_multiple_of(unit.as_nanos()) {
+        return Err(ConfigError::new(format!("--{flag}={text}: expected a multiple of {unit:?}")));
+    }
+    // The error shows the value in the flag's own unit, as it shows the range.
+    integer(flag, &count.to_string(), min, max)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Units are converted exactly, plain numbers keep their meaning, and the range still applies.
+    #[test]
+    fn sizes_and_times_take_units() {
+        let bytes = |text| size("x", text, -1, 1 << 40).ok();
+        assert_eq!(
+            ["8GiB", "8Gi", "1.5 kB", "-1"].map(bytes),
+            [8 << 30, 8 << 30, 1500, -1].map(Some)
+        );
+        assert_eq!(["2TiB", "1.5", "GiB", "-1GiB", "8x"].map(bytes), [None; 5]);
+        let seconds = |text| time_in(Duration::from_secs(1), "x", text, 1, 200_000).ok();
+        assert_eq!(
+            ["90", "1d12h", "1500ms", "3d"].map(seconds),
+            [Some(90), Some(129_600), None, None]
+        );
+    }
 
     /// The examples of Go's documentation have the same meaning here.
     #[test]

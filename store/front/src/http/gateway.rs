@@ -33,6 +33,7 @@ use crate::call::record::Record;
 use crate::call::session;
 use crate::call::stream::{Handler, Inbox, Outbox, Source, with_timeout};
 use crate::grpc;
+use crate::metrics::Metrics;
 use crate::service::{CONFIRMATIONS, Service};
 use crate::status::{self, Code, Status};
 
@@ -84,6 +85,7 @@ pub(super) async fn serve(
                 reading: None,
                 share: service.requests_budget().share(),
                 descriptor: method.input(),
+                metrics: service.metrics().clone(),
             };
             let outbox = Outbox::default();
             let timeout = metadata.timeout;
@@ -96,7 +98,10 @@ pub(super) async fn serve(
                     return refuse(&status);
                 }
             };
-            let form = Box::new(JsonForm { descriptor: method.output() });
+            let form = Box::new(JsonForm {
+                descriptor: method.output(),
+                metrics: service.metrics().clone(),
+            });
             respond(
                 StatusCode::OK,
                 Body::streaming(method, handler, outbox, form, tally).holding(turn),
@@ -127,6 +132,7 @@ async fn unary(
         // The text counts until it is parsed, which may have to wait for a thread.
         drop(share);
         record.received(&message);
+        service.metrics().received_bytes.fetch_add(message.len() as u64, Relaxed);
         service.unary(method, metadata, message).await
     };
     let payload = match metadata.timeout {
@@ -258,6 +264,7 @@ fn respond(code: StatusCode, body: Body) -> Response<Body> {
 
 /// Encodes a stream as one line of JSON per message.
 struct JsonForm {
+    metrics: Arc<Metrics>,
     descriptor: MessageDescriptor,
 }
 
@@ -269,6 +276,7 @@ impl Form for JsonForm {
     ) -> Option<oneshot::Receiver<Bytes>> {
         let descriptor = self.descriptor.clone();
         let length = payload.len();
+        self.metrics.sent_bytes.fetch_add(length as u64, Relaxed);
         let writing = move || {
             let mut line = b"{\"result\":".to_vec();
             render::from_protobuf(payload.message(), descriptor, &mut line);
@@ -298,6 +306,7 @@ struct JsonSource<T> {
     reading: Option<oneshot::Receiver<Result<Bytes, Status>>>,
     share: Share,
     descriptor: MessageDescriptor,
+    metrics: Arc<Metrics>,
 }
 
 impl<T: Upload> JsonSource<T> {
@@ -338,6 +347,11 @@ impl<T: Upload> JsonSource<T> {
 
 impl<T: Upload> Source for JsonSource<T> {
     fn next(&mut self) -> Pin<Box<dyn Future<Output = Result<Option<Bytes>, Status>> + Send + '_>> {
-        Box::pin(JsonSource::next(self))
+        Box::pin(async {
+            let message = JsonSource::next(self).await?;
+            let bytes = message.as_ref().map_or(0, Bytes::len);
+            self.metrics.received_bytes.fetch_add(bytes as u64, Relaxed);
+            Ok(message)
+        })
     }
 }

@@ -10,6 +10,7 @@ use prost_reflect::prost::Message;
 use prost_reflect::{DeserializeOptions, DynamicMessage, Kind, MessageDescriptor};
 use serde_json::Value;
 
+use super::json_numbers;
 use crate::status::{Code, Status};
 
 /// Encodes a JSON text as protobuf; an empty text is an empty message.
@@ -20,11 +21,10 @@ pub(super) fn to_protobuf(text: &[u8], descriptor: MessageDescriptor) -> Result<
     if text.iter().all(u8::is_ascii_whitespace) {
         return Ok(Bytes::new());
     }
-    let strict = read(text, descriptor.clone());
-    // Wrapped base64 is rare, so it is tried second. It contains a backslash, because JSON escapes
-    // line breaks.
-    let message = match strict {
-        Err(error) if text.contains(&b'\\') => read_wrapped(text, descriptor).ok_or(error),
+    let text = json_numbers::without_rounding(text);
+    // The rare spellings need a slower way, so they are tried second.
+    let message = match read(&text, descriptor.clone()) {
+        Err(error) if error.is_data() => read_leniently(&text, descriptor).ok_or(error),
         strict => strict,
     };
     let message = message.map_err(|error| Status::new(Code::InvalidArgument, error.to_string()))?;
@@ -40,16 +40,16 @@ fn read(text: &[u8], descriptor: MessageDescriptor) -> serde_json::Result<Dynami
 }
 
 /// Parses a text whose base64 is wrapped into lines, as many libraries write it. Go's decoder, and
-/// so etcd, ignores line breaks.
-fn read_wrapped(text: &[u8], descriptor: MessageDescriptor) -> Option<DynamicMessage> {
+/// so etcd, ignores line breaks. It also takes a whole number in quotes, such as `"30.0"`.
+fn read_leniently(text: &[u8], descriptor: MessageDescriptor) -> Option<DynamicMessage> {
     let mut value = serde_json::from_slice(text).ok()?;
-    unwrap_lines(&mut value, &descriptor);
+    respell(&mut value, &descriptor);
     let options = DeserializeOptions::new().deny_unknown_fields(false);
     DynamicMessage::deserialize_with_options(descriptor, value, &options).ok()
 }
 
-/// Removes line breaks from all base64 values.
-fn unwrap_lines(object: &mut Value, descriptor: &MessageDescriptor) {
+/// Removes line breaks from all base64 values, and makes whole numbers in quotes plain integers.
+fn respell(object: &mut Value, descriptor: &MessageDescriptor) {
     for (name, value) in object.as_object_mut().into_iter().flatten() {
         let field =
             descriptor.get_field_by_name(name).or_else(|| descriptor.get_field_by_json_name(name));
@@ -63,7 +63,12 @@ fn unwrap_lines(object: &mut Value, descriptor: &MessageDescriptor) {
                 (Kind::Bytes, Value::String(text)) => {
                     text.retain(|sign| !matches!(sign, '\r' | '\n'))
                 }
-                (Kind::Message(message), value) => unwrap_lines(value, &message),
+                (Kind::Int32 | Kind::Int64 | Kind::Uint32 | Kind::Uint64, Value::String(text)) => {
+                    if let Some(integer) = json_numbers::exact(text) {
+                        *text = integer;
+                    }
+                }
+                (Kind::Message(message), value) => respell(value, &message),
                 _ => {}
             }
         }
@@ -233,6 +238,23 @@ mod tests {
             assert_eq!(pb::RangeRequest::decode(bytes).unwrap(), expected, "{text}");
         }
         assert!(read(Method::Range, "").unwrap().is_empty());
+    }
+
+    /// An ID keeps every digit in each spelling of a whole number. Any other number is refused.
+    #[test]
+    fn ids_are_never_rounded() {
+        let id = |text: &str| {
+            let message = read(Method::LeaseRevoke, &format!(r#"{{"ID":{text}}}"#)).ok()?;
+            Some(pb::LeaseRevokeRequest::decode(message).unwrap().id)
+        };
+        for text in ["9007199254740993.0", r#""9007199254740993.0""#, "9.007199254740993e15"] {
+            assert_eq!(id(text), Some(9_007_199_254_740_993), "{text}");
+        }
+        for text in
+            ["9007199254740993.5", r#""30.5""#, "-9223372036854775809", "9223372036854775808.0"]
+        {
+            assert_eq!(id(text), None, "{text}");
+        }
     }
 
     /// Base64 may contain line breaks at any depth; other invalid characters are refused with their

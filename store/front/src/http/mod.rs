@@ -2,9 +2,12 @@
 //! one listener.
 
 mod access;
+mod dashboard;
 pub(crate) mod fuzzing;
 mod gateway;
+pub(crate) mod half_close;
 mod json;
+mod json_numbers;
 mod json_size;
 mod probes;
 mod render;
@@ -18,7 +21,7 @@ use synod_api::Method;
 
 pub use self::access::Access;
 pub(crate) use self::access::foreign_origin;
-pub use self::probes::{DASHBOARD, DASHBOARD_POLICY};
+pub use self::dashboard::{DASHBOARD, DASHBOARD_POLICY};
 use crate::body::{Body, Upload};
 use crate::grpc;
 pub use crate::options::ConnectionLimits;
@@ -34,7 +37,7 @@ const UNUSED_BODY_WAIT: Duration = Duration::from_secs(1);
 pub enum Scope {
     /// All routes.
     Clients,
-    /// Only metrics, health, the version and the dashboard's static page (`--listen-metrics-urls`).
+    /// Only metrics, health, the version and the dashboard (`--listen-metrics-urls`).
     Metrics,
     /// Neither gRPC nor the JSON gateway (`--listen-client-http-urls` with
     /// `--enable-grpc-gateway=false`).
@@ -128,6 +131,9 @@ pub(crate) fn gateway_path(path: &str) -> Option<String> {
 
 /// Routes a request that is not gRPC to the JSON gateway or to a page.
 async fn route_http(front: &Front, mut request: Request<impl Upload>) -> Response<Body> {
+    if let Some(redirect) = redirect_to_clean_path(request.uri()) {
+        return redirect;
+    }
     if front.scope.has_gateway()
         && let Some(path) = gateway_path(request.uri().path())
     {
@@ -152,6 +158,30 @@ async fn route_http(front: &Front, mut request: Request<impl Upload>) -> Respons
     probes::text(StatusCode::NOT_FOUND, "404 page not found\n")
 }
 
+/// Redirects a path such as `//v3/kv/put`, as etcd does. Serving it at once would let a request pass
+/// the path rules of a proxy in front of the member.
+fn redirect_to_clean_path(uri: &http::Uri) -> Option<Response<Body>> {
+    let path = uri.path();
+    if !path.contains("//") && !path.split('/').any(|segment| matches!(segment, "." | "..")) {
+        return None;
+    }
+    let mut segments = Vec::new();
+    for segment in path.split('/') {
+        match segment {
+            "" | "." => {}
+            ".." => drop(segments.pop()),
+            name => segments.push(name),
+        }
+    }
+    // Browsers read a backslash as a slash, and `/\host` would lead to another site.
+    let clean = segments.join("/").replace('\\', "%5C");
+    let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+    let location = HeaderValue::from_str(&format!("/{clean}{query}")).ok()?;
+    let mut response = probes::text(StatusCode::TEMPORARY_REDIRECT, "Temporary Redirect\n");
+    response.headers_mut().insert(header::LOCATION, location);
+    Some(response)
+}
+
 /// Reads a body that is not used. A response before its end would reset the stream, and a malformed
 /// request would be answered as if it were valid.
 async fn discard(body: &mut impl Upload) {
@@ -166,6 +196,18 @@ async fn discard(body: &mut impl Upload) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Only a path with empty or relative segments is redirected, and never to another site.
+    #[test]
+    fn unclean_paths_are_redirected() {
+        let location = |path: &str| {
+            let response = redirect_to_clean_path(&path.parse().expect("a path"))?;
+            Some(response.headers()[header::LOCATION].to_str().expect("text").to_owned())
+        };
+        assert_eq!(location("/v3/kv/put?to=//a"), None);
+        assert_eq!(location("//v3/./x/../kv//put?a").as_deref(), Some("/v3/kv/put?a"));
+        assert_eq!(location("/..//\\site").as_deref(), Some("/%5Csite"));
+    }
 
     /// A valid time is formatted as HTTP requires; an invalid one is omitted.
     #[test]

@@ -3,7 +3,7 @@
 //! Passwords are hashed and checked here, on background threads; the log gets hashes only. The
 //! login for a simple token goes through the log, too, so every member knows the token's digest.
 //!
-//! A *simple token* has etcd's form `LETTERS.INDEX`. The random letters are the secret. The log
+//! A *simple token* has the form `LETTERS.+INDEX`. The random letters are the secret. The log
 //! index tells a member that lags behind how far it must catch up to know the token.
 //!
 //! Before any handler here runs, `caller.rs` has checked that the user may call its method.
@@ -19,7 +19,7 @@ use synod_kv::OpError;
 use synod_kv::auth::{Access, AuthOp, AuthState, Caller, Permission, ROOT};
 use synod_kv::op::{Op, Signed};
 
-use super::caller::{Requester, TOKEN_LETTERS, digest};
+use super::caller::{Requester, TOKEN_LETTERS, digest, simple_token};
 use super::{Service, decode};
 use crate::audit::AuditLine;
 use crate::auth::{self, AuthOptions, TokenKind};
@@ -353,6 +353,6 @@ impl Service {
             // Without a total order there is no index. With 0, no member waits for the login.
             Place::Vector(_) => 0,
         };
-        Ok(format!("{letters}.{index}"))
+        Ok(simple_token(&letters, index))
     }
 }

@@ -9,7 +9,7 @@
 //! was checked. No cryptography is involved. The *auth revision* counts the changes of users and
 //! roles.
 //!
-//! A *simple token* has the form `LETTERS.INDEX`: a random secret, and a log index at which its
+//! A *simple token* has the form `LETTERS.+INDEX`: a random secret, and a log index at which its
 //! login is applied.
 
 use std::sync::Arc;
@@ -30,6 +30,9 @@ use crate::call::metadata::Metadata;
 use crate::call::session::Place;
 use crate::fairness::ClientId;
 use crate::status::Status;
+
+/// The bit that is set in the index of a simple token; see [`simple_token`].
+const INDEX_MARK: u64 = 1 << 63;
 
 /// The number of random letters in a simple token.
 pub(super) const TOKEN_LETTERS: usize = 16;
@@ -215,6 +218,14 @@ fn token_text(value: &HeaderValue) -> Option<&str> {
     Some(text.strip_prefix("Bearer ").unwrap_or(text))
 }
 
+/// Builds a simple token. etcd waits for the index of a token that it can parse, so after a
+/// migration back to etcd, a client with such a token would hang. The plus sign makes etcd 3.5 and
+/// later refuse the token at once, and [`INDEX_MARK`] does so for etcd 3.4. Older members of Synod
+/// accept both.
+pub(super) fn simple_token(letters: &str, index: u64) -> String {
+    format!("{letters}.+{}", index | INDEX_MARK)
+}
+
 /// Splits a simple token into its letters and the log index of its login.
 fn parse_simple_token(token: &str) -> Option<(&str, u64)> {
     let (letters, index) = token.split_once('.')?;
@@ -223,7 +234,7 @@ fn parse_simple_token(token: &str) -> Option<(&str, u64)> {
     if !is_well_formed {
         return None;
     }
-    Some((letters, index.parse().ok()?))
+    Some((letters, index.parse::<u64>().ok()? & !INDEX_MARK))
 }
 
 /// Hashes the letters of a simple token. Only this digest is replicated, so the log reveals no
@@ -266,9 +277,14 @@ impl Service {
         if who.is_err()
             && let Some(index) = login
         {
-            let reaching = self.backend.reach(vec![Place::Index(index)]);
-            // After a timeout, the second lookup reports the invalid token.
-            let _ = tokio::time::timeout(LOGIN_WAIT, reaching).await;
+            // A token of the cluster from before a migration has an index that is far ahead. A read
+            // barrier shows sooner that no such login exists. After a timeout, too, the second
+            // lookup reports the invalid token.
+            tokio::select! {
+                biased;
+                _ = tokio::time::timeout(LOGIN_WAIT, self.backend.reach(vec![Place::Index(index)])) => {}
+                Ok(()) = self.backend.read_barrier() => {}
+            }
             return self.identify_now(metadata);
         }
         who

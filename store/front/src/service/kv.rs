@@ -312,6 +312,7 @@ impl Service {
     ) -> Result<Option<Payload>, Status> {
         let store = self.backend.store().read();
         who.check(&store, |auth, caller| auth.read(caller, range))?;
+        store.counts().count_range();
         let view = store.view();
         if view.breadth(range, BREADTH_MAX) > BREADTH_MAX {
             return Ok(None);
@@ -505,6 +506,7 @@ impl Service {
         let check =
             |store: &Store| who.check(store, |auth, caller| auth.txn(caller, store.leases(), &txn));
         check(&self.backend.store().read())?;
+        let counts = self.backend.store().read().counts().clone();
         let reservation = self.reserve_for_txn(who, &txn).await?;
         let is_broad = reservation.as_ref().is_some_and(|reservation| reservation.is_broad);
         if !is_broad {
@@ -513,6 +515,7 @@ impl Service {
             let reply = store.view().read_txn_at_once(&txn)?;
             drop(store);
             if let Some(reply) = reply {
+                counts.count_read_txn(&txn, &reply);
                 return Ok(reply::txn(&self.header(reply.revision), &reply));
             }
         }
@@ -530,7 +533,10 @@ impl Service {
             store.freeze_view()
         };
         let header = self.header(view.revision());
-        let reading = move || view.read_txn(&txn).map(|reply| reply::txn(&header, &reply));
+        let reading = move || {
+            let reply = view.read_txn(&txn).inspect(|reply| counts.count_read_txn(&txn, reply));
+            reply.map(|reply| reply::txn(&header, &reply))
+        };
         Ok(run_long(reading).await??)
     }
 
@@ -619,6 +625,7 @@ impl Service {
         self.ready_to_read(metadata, range.serializable, kind_of_read(range.revision)).await?;
         let view = self.freeze_for(&self.identify(metadata).await?, &range)?;
         let header = self.header(view.revision());
+        self.backend.store().read().counts().count_range();
         let mut cursor = run_long(move || RangeCursor::new(view, &range)).await??;
         let mut pace = StreamPace::new(self.options.request_bytes_max);
         loop {

@@ -1,7 +1,6 @@
 //! The Lease service. The store holds the leases; their remaining time is known to the leader.
 
 use std::hash::BuildHasher;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -231,9 +230,6 @@ impl Service {
         // keys.
         let header = Some(self.header_now().message());
         let ttl = self.backend.renew_lease(request.id).await.map_err(Status::from)?.unwrap_or(0);
-        if ttl > 0 {
-            self.metrics.leases_renewed.fetch_add(1, Relaxed);
-        }
         Ok(Payload::encode(&pb::LeaseKeepAliveResponse { header, id: request.id, ttl }))
     }
 }

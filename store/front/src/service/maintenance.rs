@@ -46,6 +46,9 @@ pub struct StatusRequestExtension {
     /// Whether the response should have the store's lineage.
     #[prost(bool, tag = "1001")]
     pub wants_lineage: bool,
+    /// Whether the response should have the member's report, which can take two seconds.
+    #[prost(bool, tag = "1002")]
+    pub wants_report: bool,
 }
 
 /// Fields after those of etcd's `StatusResponse`, which other clients skip.
@@ -70,12 +73,17 @@ pub struct StatusExtension {
     /// it whether a backup is of this cluster's history.
     #[prost(bytes = "bytes", tag = "1004")]
     pub lineage: Bytes,
+    /// The member's [`MemberReport`](crate::diagnosis::MemberReport) as JSON, if the request asked
+    /// for it.
+    #[prost(string, tag = "1005")]
+    pub report: String,
 }
 
 impl Service {
-    /// Reports this member's state. It uses no read barrier, so it works without a quorum.
-    pub(super) fn status(&self, body: Bytes) -> Result<Payload, Status> {
+    /// Reports this member's state. It works without a quorum.
+    pub(super) async fn status(&self, body: Bytes) -> Result<Payload, Status> {
         let request: StatusRequestExtension = decode(body)?;
+        let report = if request.wants_report { self.backend.report().await } else { None };
         let status = self.backend.status();
         let witness = self.backend.witness_status().unwrap_or_default();
         let store = self.backend.store().read();
@@ -115,6 +123,9 @@ impl Service {
             && let Some(saved) = store.lineage().and_then(Lineage::saved)
         {
             extension.lineage = saved.to_bytes();
+        }
+        if let Some(report) = report {
+            extension.report = serde_json::to_string(&report).expect("a report has only text keys");
         }
         if extension.encoded_len() == 0 {
             return Ok(Payload::encode(&response));

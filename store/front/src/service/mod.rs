@@ -32,6 +32,7 @@ mod levels;
 mod lock;
 mod maintenance;
 mod monitoring;
+pub(crate) mod overview;
 pub mod probe;
 mod process;
 mod queue;
@@ -64,6 +65,7 @@ use crate::call::metadata::Metadata;
 use crate::call::payload::Payload;
 use crate::call::record::Record;
 use crate::call::stream::{Handler, Inbox, Outbox};
+use crate::call::watch_holders::WatchStreams;
 use crate::convert::reply::Header;
 use crate::fairness::{ClientId, ReadAdmission, Turn, Turns};
 use crate::intercept::Interceptor;
@@ -98,6 +100,7 @@ pub struct Service {
     /// Bytes of calls that connections have read and not started.
     pub(crate) read_ahead: AtomicUsize,
     pub(crate) clients: Arc<ClientTable>,
+    watch_streams: WatchStreams,
     /// Permits for ranges over many keys.
     broad: Turns,
     /// Permits for Usage calls.
@@ -106,6 +109,7 @@ pub struct Service {
     gateway: Arc<Semaphore>,
     freshness: levels::Freshness,
     data_audit: data_audit::DataAudit,
+    latest_survey: overview::LatestSurvey,
     /// Whether authentication is enabled. The store sets it, and calls read it without the store's
     /// lock.
     auth_switch: Arc<AtomicBool>,
@@ -154,10 +158,12 @@ impl Service {
             busy_connections: Turns::new(BUSY_CONNECTIONS_MAX),
             read_ahead: AtomicUsize::new(0),
             clients: ClientTable::new(),
+            watch_streams: WatchStreams::default(),
             broad: Turns::new(BROAD_MAX),
             usage_scans: Semaphore::new(usage::USAGE_SCANS_MAX),
             freshness: levels::Freshness::new(),
             data_audit,
+            latest_survey: overview::LatestSurvey::default(),
         });
         service.spawn_progress_notifier(service.options.progress_interval);
         service.spawn_token_expiry();
@@ -283,7 +289,7 @@ impl Service {
             Method::LeaseRevoke => self.lease_revoke(who, origin, body).await,
             Method::LeaseTimeToLive => self.lease_time_to_live(who, body).await,
             Method::LeaseLeases => self.lease_leases(who, metadata, body).await,
-            Method::Status => self.status(body),
+            Method::Status => self.status(body).await,
             Method::Alarm => self.alarm(who, origin, body).await,
             Method::Defragment => self.defragment(body).await,
             Method::Hash => self.hash(body).await,

@@ -1,7 +1,10 @@
 //! The contents of `/metrics` and `/debug/vars`. Names are etcd's, so that its dashboards and
 //! alerts work.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use synod_net::descriptors::descriptor_limit;
+use synod_net::unlabelled;
 use tokio::sync::Semaphore;
 
 use super::{Service, process, tenants};
@@ -80,6 +83,25 @@ impl Service {
             "The revision of the last compaction.",
             store.compacted(),
         );
+        let counts = store.counts();
+        unlabelled! { page;
+            /// Total number of ranges seen by this member.
+            counter "etcd_mvcc_range_total" = counts.ranges.load(Relaxed);
+            /// Total number of puts seen by this member.
+            counter "etcd_mvcc_put_total" = counts.puts.load(Relaxed);
+            /// Total number of deletes seen by this member.
+            counter "etcd_mvcc_delete_total" = counts.deletes.load(Relaxed);
+            /// Total number of txns with more than one operation seen by this member.
+            counter "etcd_mvcc_txn_total" = counts.txns.load(Relaxed);
+            /// The total number of granted leases.
+            counter "etcd_debugging_lease_granted_total" = counts.leases_granted.load(Relaxed);
+            /// The number of renewed leases seen by the leader.
+            counter "etcd_debugging_lease_renewed_total" = counts.leases_renewed.load(Relaxed);
+            /// The total number of revoked leases.
+            counter "etcd_debugging_lease_revoked_total" = counts.leases_revoked.load(Relaxed);
+            /// The number of leases that exist.
+            gauge "synod_leases" = store.leases().len();
+        }
         tenants::write_quota_metrics(&store, page);
         drop(store);
         page.gauge(

@@ -131,7 +131,9 @@ impl Service {
             content: Content::KeysOnly,
             ..RangeRequest::default()
         };
-        self.backend.store().read().range(&range)?;
+        let store = self.backend.store().read();
+        store.counts().count_range();
+        store.range(&range)?;
         Ok(())
     }
 

@@ -17,6 +17,7 @@ use crate::call::clients::INTERVAL;
 use crate::call::origin::Origin;
 use crate::call::payload::Payload;
 use crate::call::record::printable;
+use crate::call::watch_holders;
 use crate::metrics::{Kind, Page};
 use crate::status::{Code, Status};
 
@@ -112,11 +113,13 @@ impl Service {
         pb::QuotaResponse { header, quotas }
     }
 
-    /// Returns the recent load of this member's busiest clients.
+    /// Returns the recent load of this member's busiest clients, and who holds its watches.
     pub(super) async fn busiest_clients(&self, body: Bytes) -> Result<Payload, Status> {
         let pb::ClientsRequest {} = decode(body)?;
         let table = self.clients.clone();
-        let (rows, covered) = run_short(move || table.busiest()).await.map_err(failed)?;
+        let streams = self.watch_streams.count(self.backend.store().write().hub());
+        let ranking = move || (table.busiest(), watch_holders::largest(streams));
+        let ((rows, covered), watch_holders) = run_short(ranking).await.map_err(failed)?;
         let clients = rows.into_iter().map(|(name, load)| pb::ClientLoad {
             user: name.user.to_string(),
             address: name.address.to_string(),
@@ -128,6 +131,7 @@ impl Service {
         Ok(Payload::encode(&pb::ClientsResponse {
             header: Some(self.header_now().message()),
             clients: clients.collect(),
+            watch_holders,
             milliseconds: covered.as_millis().max(1) as i64,
         }))
     }

@@ -84,6 +84,7 @@ impl Service {
         outbox: Outbox,
     ) -> Result<(), Status> {
         let stream = HubStream::open(self.backend.store());
+        let _listed = self.watch_streams.list(stream.id, &metadata.origin);
         match outbox.connection.clone() {
             Some(call) => self.watch_through_connection(metadata, stream.id, inbox, call).await,
             None => self.watch_through_outbox(metadata, stream.id, inbox, outbox).await,

@@ -239,20 +239,26 @@ impl Store {
     ) -> Result<OpReply, OpError> {
         match op {
             Op::Put(put) => {
+                self.counts.count_put(put);
                 Ok(OpReply::Put(self.write_stamped(audience, |writer, convergent| {
                     convergent.put(writer, put, mark)
                 })))
             }
             Op::DeleteRange(delete) => {
+                self.counts.count_delete(delete);
                 Ok(OpReply::DeleteRange(self.write_stamped(audience, |writer, convergent| {
                     convergent.delete(writer, delete, mark)
                 })))
             }
-            Op::Txn(txn) => Ok(OpReply::Txn(self.write_stamped(audience, |writer, convergent| {
-                let mut reply = convergent.txn(writer, txn, mark, audience);
-                reply.revision = writer.next_revision();
-                reply
-            }))),
+            Op::Txn(txn) => {
+                // Without compares, every condition holds.
+                self.counts.count_txn(txn, std::iter::repeat(true), audience);
+                Ok(OpReply::Txn(self.write_stamped(audience, |writer, convergent| {
+                    let mut reply = convergent.txn(writer, txn, mark, audience);
+                    reply.revision = writer.next_revision();
+                    reply
+                })))
+            }
             // A compaction only affects the replica that was asked: revisions are local.
             Op::Compact { revision } => {
                 self.skip_revision();

@@ -76,6 +76,7 @@ impl Store {
     pub(super) fn lease_revoke(&mut self, id: i64) -> Result<OpReply, OpError> {
         let lease = self.leases.revoke(id).ok_or(OpError::LeaseNotFound)?;
         self.lessor.revoked(id);
+        self.counts.count_revocation(lease.weight.keys);
         mutant!(LeaseLeavesKeys => return Ok(OpReply::LeaseRevoke));
         let is_large = self.mvcc.view.defers(lease.weight, self.deferred.keys_max);
         // A deferred deletion hides keys by the lease in their records. After an import, it could

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -180,7 +181,9 @@ impl LeaseKeeper for Store {
     }
 
     fn renew(&mut self, lease: i64, now: Time) -> Option<Renewal> {
-        self.lessor.renew(lease, now)
+        let renewal = self.lessor.renew(lease, now)?;
+        self.counts.leases_renewed.fetch_add(1, Relaxed);
+        Some(renewal)
     }
 
     fn renewal_command(&self, leases: &[i64]) -> Bytes {

@@ -49,6 +49,7 @@ mod plain;
 mod read_ahead;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
 use smallvec::SmallVec;
@@ -59,6 +60,7 @@ pub use self::files::Reclaim;
 use self::files::Upkeep;
 use self::read_ahead::ReadAhead;
 use crate::auth::Directory;
+use crate::counts::OperationCounts;
 use crate::error::OpError;
 use crate::hash::{CompactionHash, CompactionHashes, DueHash, HashKv};
 use crate::lease::Leases;
@@ -123,6 +125,7 @@ pub struct Store {
     pub(crate) convergent: Option<Convergent>,
     lessor: Lessor,
     pub(crate) hub: Hub,
+    pub(crate) counts: Arc<OperationCounts>,
     /// The changes of the current write; kept to reuse its allocation.
     changes: Vec<Change>,
     /// The newest frozen view, while it is in use.
@@ -161,6 +164,7 @@ impl Store {
             convergent: None,
             lessor: Lessor::default(),
             hub: Hub::default(),
+            counts: Arc::default(),
             changes: Vec::new(),
             frozen: Weak::new(),
             compaction_hashes: None,
@@ -203,6 +207,7 @@ impl Store {
         let result = match op {
             Op::Put(put) => self.put(put, audience),
             Op::DeleteRange(delete) => {
+                self.counts.count_delete(delete);
                 let reply = self.write(audience, |writer| writer.delete_range(delete));
                 Ok(OpReply::DeleteRange(reply))
             }
@@ -393,6 +398,7 @@ impl Store {
                 Writes { puts: SmallVec::from([(&put.key[..], value_bytes)]), deletes: Vec::new() };
             self.mvcc.quotas.admit(&self.mvcc.view, &writes)?;
         }
+        self.counts.count_put(put);
         Ok(OpReply::Put(self.write(audience, |writer| writer.keeping(kept).put(put))))
     }
 
@@ -411,6 +417,7 @@ impl Store {
         if has_quotas {
             self.mvcc.quotas.admit(&self.mvcc.view, &txn::writes(txn, &path, &kept))?;
         }
+        self.counts.count_txn(txn, path.0.iter().copied(), audience);
         Ok(OpReply::Txn(self.write(audience, |writer| writer.keeping(kept).txn(txn, &path))))
     }
 
@@ -434,11 +441,14 @@ impl Store {
         self.upkeep.is_reclaim_due = true;
         self.scrub.begin();
         self.hub.compacted(revision);
+        // etcd reads the store once for the revision in its reply.
+        self.counts.count_range();
         Ok(OpReply::Compact)
     }
 
     fn lease_grant(&mut self, id: i64, ttl: i64) -> Result<OpReply, OpError> {
         self.leases.grant(id, ttl)?;
+        self.counts.leases_granted.fetch_add(1, Relaxed);
         if let Some(lease) = self.leases.get(id) {
             self.lessor.granted(id, lease);
         }
@@ -467,6 +477,12 @@ impl Store {
             self.needless_alarm = None;
         }
         if changed { vec![alarm] } else { Vec::new() }
+    }
+
+    /// The operations that this replica has executed, for the metrics.
+    #[must_use]
+    pub fn counts(&self) -> &Arc<OperationCounts> {
+        &self.counts
     }
 
     /// The position of the last command applied.

@@ -4,6 +4,8 @@
 //! and judging it by the rules for all operations would take as long as storing it. Whatever might
 //! be refused is left to those rules.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use synod_core::Audience;
 
 use super::Store;
@@ -24,6 +26,7 @@ impl Store {
         {
             return None;
         }
+        self.counts.puts.fetch_add(1, Relaxed);
         self.write(audience, |writer| writer.set(pair));
         Some(self.reply(Ok(match audience {
             Audience::Client => {

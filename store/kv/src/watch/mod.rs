@@ -253,6 +253,12 @@ impl Hub {
         }
     }
 
+    /// The number of watchers of a stream.
+    #[must_use]
+    pub fn watcher_count(&self, stream: StreamId) -> usize {
+        self.streams.get(stream).map_or(0, |open| open.watchers.len())
+    }
+
     /// The sum of [`WatchRequest::memory_bytes`] over the watchers of a stream.
     #[must_use]
     pub fn watcher_bytes(&self, stream: StreamId) -> usize {

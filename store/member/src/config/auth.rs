@@ -17,7 +17,7 @@ const TTL_SECONDS_MAX: i64 = 10 * 365 * 24 * 3600;
 
 /// Checks the flags and reads the key files that they name.
 pub(super) fn options(values: &Values) -> Result<AuthOptions, ConfigError> {
-    let ttl = values.integer("auth-token-ttl", 1, TTL_SECONDS_MAX)?;
+    let ttl = values.time_in(Duration::from_secs(1), "auth-token-ttl", TTL_SECONDS_MAX)?;
     let cost = values.integer("bcrypt-cost", *COSTS.start(), *COSTS.end())?;
     let tokens = match values.get("auth-token") {
         "" => TokenKind::Disabled,

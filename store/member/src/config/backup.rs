@@ -208,21 +208,14 @@ fn key(values: &Values, flag: &str) -> Result<Option<Key>, ConfigError> {
     values.path(flag).map(|path| parsed(values, flag, |_| Key::read(&path))).transpose()
 }
 
-/// Parses a duration in Go's syntax, which may also begin with days, as in `1d12h`.
+/// Parses a duration such as `1d12h`, which may have spaces.
 ///
 /// # Errors
 /// What was expected.
 pub fn age(text: &str) -> Result<Duration, String> {
     let text: String = text.split_whitespace().collect();
-    let parse = |text: &str| flag_values::duration("", text).ok();
-    let duration = match text.split_once('d') {
-        // Go's syntax has no days, so they are parsed as hours and multiplied.
-        Some((days, rest)) if days.parse::<f64>().is_ok() => parse(&format!("{days}h"))
-            .zip(parse(&format!("0s{rest}")))
-            .map(|(days, rest)| days * 24 + rest),
-        _ => parse(&text),
-    };
-    duration.ok_or_else(|| "expected a duration such as 90s, 10m, 1h30m or 7d".to_owned())
+    flag_values::duration("", &text)
+        .map_err(|_| "expected a duration such as 90s, 10m, 1h30m or 7d".to_owned())
 }
 
 /// Parses a time, or an age such as `10m ago`.

@@ -2,9 +2,12 @@
 
 use std::fmt::Write as _;
 
-use super::flags::{honoured, variable};
-use crate::flag::{Flag, Support};
+use super::flags::{FOR_TESTS, GROUPS, variable};
+use crate::flag::Flag;
 use crate::protocol::PROTOCOLS;
+
+/// The line of `--check`, which is no setting of a member.
+pub const CHECK_HELP: &str = "Only check the flags, files and ports, and exit";
 
 /// The usage text for a server started as `name`, for instance `etcd` or `synod serve`.
 #[must_use]
@@ -12,11 +15,19 @@ pub fn usage(name: &str) -> String {
     let mut text = format!(
         "Runs one member of a replicated key-value store that speaks the etcd v3 API.\n\n\
          Usage: {name} [flags]\n\n\
-         Every flag can be set in the environment too: --data-dir as {}, and so on.\n\n",
-        variable("data-dir")
+         Every flag can be set in the environment too: --data-dir as {}, and so on.\n\
+         Sizes and durations take units, such as 8GiB, 500ms or 1d.\n\n  \
+         --{:<34} {CHECK_HELP}\n",
+        variable("data-dir"),
+        "check"
     );
-    for flag in honoured().filter(|flag| matches!(flag.support, Support::Honoured)) {
-        write_flag(&mut text, flag);
+    for (heading, flags) in GROUPS.iter().chain([&("Tests", FOR_TESTS)]) {
+        if !flags.is_empty() {
+            text.push_str(&format!("\n{heading}:\n"));
+        }
+        for flag in *flags {
+            write_flag(&mut text, flag);
+        }
     }
     text.push_str("\nProtocols (--protocol) and their flags:\n");
     for served in PROTOCOLS {

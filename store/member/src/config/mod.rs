@@ -34,7 +34,7 @@ pub use cluster::{DEFAULT_TOKEN, InitialCluster};
 pub use directories::data_dir;
 pub use flags::{all as all_flags, variable};
 pub use founding::{ClusterState, Founding};
-pub use help::usage;
+pub use help::{CHECK_HELP, usage};
 pub use logs::{LogFormat, LogOutput, LogOutputs, Logging, Rotation};
 pub use parse::{Invocation, parse};
 pub use ports::Ports;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_front::flag_values::ConfigError;
+use synod_front::flag_values::{ConfigError, boolean};
 
 use super::values::{ValueSource, Values, known};
 use super::{file, flags, protection};
@@ -17,6 +17,8 @@ use crate::flag::{Flag, Kind};
 pub enum Invocation {
     /// Run with these values.
     Run(Values),
+    /// `--check`: only check that a member with these values could start.
+    Check(Values),
     /// `--help`.
     Help,
     /// `--version`.
@@ -32,6 +34,7 @@ pub fn parse(
     environment: impl Iterator<Item = (String, String)>,
 ) -> Result<Invocation, ConfigError> {
     let mut values = Values::default();
+    let mut is_check = false;
     let mut words = arguments.iter();
     while let Some(word) = words.next() {
         let Some(body) =
@@ -46,6 +49,10 @@ pub fn parse(
         match name {
             "h" | "help" => return Ok(Invocation::Help),
             "version" => return Ok(Invocation::Version),
+            "check" => {
+                is_check = boolean(name, inline.as_deref().unwrap_or("true"))?;
+                continue;
+            }
             _ => {}
         }
         let flag = known(name)?;
@@ -70,7 +77,7 @@ pub fn parse(
     }
     protection::check_variables(&environment, &values)?;
     protection::listen_everywhere(&environment, &mut values)?;
-    Ok(Invocation::Run(values))
+    Ok(if is_check { Invocation::Check(values) } else { Invocation::Run(values) })
 }
 
 /// Returns a flag's value from the command line, or else from its variable; empty if neither sets

@@ -47,17 +47,21 @@ impl Ports {
         self.peers.iter().all(Address::is_any_port)
     }
 
-    /// Refuses an address that two listeners would need.
-    fn check_distinct(&self) -> Result<(), ConfigError> {
-        let lists = [
+    /// The URLs to listen on, by flag.
+    pub(crate) fn by_flag(&self) -> [(&'static str, &[Address]); 4] {
+        [
             ("listen-client-urls", &self.clients),
             ("listen-client-http-urls", &self.http),
             ("listen-peer-urls", &self.peers),
             ("listen-metrics-urls", &self.metrics),
-        ];
+        ]
+    }
+
+    /// Refuses an address that two listeners would need.
+    fn check_distinct(&self) -> Result<(), ConfigError> {
         let mut seen: Vec<(std::net::SocketAddr, &str, bool)> = Vec::new();
         let mut paths = BTreeSet::new();
-        for (flag, addresses) in lists {
+        for (flag, addresses) in self.by_flag() {
             for address in addresses {
                 let socket = match address.to_listen(flag)? {
                     Place::Tcp(socket) => socket,

@@ -57,7 +57,7 @@ impl Serving {
         let calls = service::Options {
             auth: auth::options(values)?,
             txn_ops_max: values.integer("max-txn-ops", 1, 1 << 20)? as usize,
-            request_bytes_max: values.integer("max-request-bytes", 1, REQUEST_BYTES_MAX)? as usize,
+            request_bytes_max: values.size("max-request-bytes", 1, REQUEST_BYTES_MAX)? as usize,
             gateway_calls_max: values.integer("max-concurrent-streams", 1, u32::MAX.into())? as u32,
             learners_max: values.integer("max-learners", 0, 31)? as usize,
             is_read_replica: values.boolean("read-replica")?,

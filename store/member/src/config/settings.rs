@@ -193,8 +193,10 @@ fn record_places(values: &Values, data_dir: &Path) -> Vec<PathBuf> {
 
 impl Timing {
     fn read(values: &Values) -> Result<Timing, ConfigError> {
-        let heartbeat = values.integer("heartbeat-interval", 1, ELECTION_MS_MAX)?;
-        let election = values.integer("election-timeout", 1, ELECTION_MS_MAX)?;
+        let heartbeat =
+            values.time_in(Duration::from_millis(1), "heartbeat-interval", ELECTION_MS_MAX)?;
+        let election =
+            values.time_in(Duration::from_millis(1), "election-timeout", ELECTION_MS_MAX)?;
         if election < 5 * heartbeat {
             return Err(ConfigError::new(format!(
                 "--election-timeout[{election}ms] should be at least as 5 times as \
@@ -221,7 +223,7 @@ impl SnapshotSpacing {
         let commands = values.integer("snapshot-count", 1, i64::MAX)?.unsigned_abs();
         let bytes = match values.get("snapshot-bytes") {
             "" => None,
-            _ => Some(values.integer("snapshot-bytes", 1, i64::MAX)?.unsigned_abs()),
+            _ => Some(values.size("snapshot-bytes", 1, i64::MAX)?.unsigned_abs()),
         };
         Ok(SnapshotSpacing { commands, bytes })
     }

@@ -65,7 +65,7 @@ impl Upkeep {
     /// # Errors
     /// For the first invalid value.
     pub(super) fn read(values: &Values) -> Result<Upkeep, ConfigError> {
-        let quota_bytes = match values.integer("quota-backend-bytes", i64::MIN, BYTES_MAX)? {
+        let quota_bytes = match values.size("quota-backend-bytes", i64::MIN, BYTES_MAX)? {
             0 => Some(QUOTA_DEFAULT),
             below if below < 0 => None,
             bytes => Some(bytes.unsigned_abs()),
@@ -83,7 +83,7 @@ impl Upkeep {
             "" => memory::limit()
                 .map_or(u64::MAX, |limit| limit / CACHE_SHARE)
                 .min(Options::default().cache_bytes as u64),
-            _ => values.integer("value-cache-bytes", 0, BYTES_MAX)?.unsigned_abs(),
+            _ => values.size("value-cache-bytes", 0, BYTES_MAX)?.unsigned_abs(),
         };
         let cache_bytes = usize::try_from(cache_bytes).unwrap_or(usize::MAX);
         // An operator who sets a size expects the values to stay in memory.
@@ -93,7 +93,7 @@ impl Upkeep {
         };
         let scrub_bytes_per_second = match values.get("scrub-bytes-per-second") {
             "" => SCRUB_DEFAULT,
-            _ => values.integer("scrub-bytes-per-second", 0, BYTES_MAX)?.unsigned_abs(),
+            _ => values.size("scrub-bytes-per-second", 0, BYTES_MAX)?.unsigned_abs(),
         };
         Ok(Upkeep {
             quota_bytes,

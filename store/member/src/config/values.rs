@@ -45,6 +45,16 @@ impl Values {
         flag_values::integer(name, self.get(name), min, max)
     }
 
+    /// The value of a flag that takes a number of bytes.
+    pub(super) fn size(&self, name: &str, min: i64, max: i64) -> Result<i64, ConfigError> {
+        flag_values::size(name, self.get(name), min, max)
+    }
+
+    /// The value of a flag that takes a number of `unit`s, from 1 on.
+    pub(super) fn time_in(&self, unit: Duration, name: &str, max: i64) -> Result<i64, ConfigError> {
+        flag_values::time_in(unit, name, self.get(name), 1, max)
+    }
+
     /// The value of a flag that takes a duration.
     pub(super) fn duration(&self, name: &str) -> Result<Duration, ConfigError> {
         flag_values::duration(name, self.get(name))

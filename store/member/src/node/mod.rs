@@ -2,7 +2,7 @@
 //!
 //! [`Handle`] passes the services' requests to the engine. `service` is the store's part of the
 //! event loop, `machine` the store as its state machine, and `shared` what both sides use;
-//! `housekeeping` and `space` have the background tasks.
+//! `housekeeping`, `space` and `survey` have the background tasks.
 
 pub(crate) mod backup;
 pub(crate) mod cluster_page;
@@ -20,6 +20,7 @@ pub(crate) mod scrub;
 pub(crate) mod service;
 pub(crate) mod shared;
 pub(crate) mod space;
+pub(crate) mod survey;
 pub(crate) mod value_repair;
 
 use std::sync::atomic::Ordering::Relaxed;
@@ -37,10 +38,12 @@ use synod_front::call::session::Place;
 use synod_front::call::stream::{Handler, Inbox as Requests, Outbox};
 use synod_front::call::wakers::WatchWakers;
 use synod_front::contract::Contract;
+use synod_front::diagnosis::{MemberReport, Observation};
 use synod_front::fairness::{ClientId, Flow};
 use synod_front::metrics::Page;
 use synod_front::options::Options;
 use synod_kv::op::Op;
+use synod_net::PeerSecurity;
 use synod_node::{WitnessObstacle, WitnessState};
 use synod_proxy::testimony;
 use tokio::sync::{Notify, oneshot, watch};
@@ -59,6 +62,7 @@ impl Handle {
         contract: Contract,
         store: SharedStore,
         founders: Vec<MemberInfo>,
+        peer_security: Arc<PeerSecurity>,
     ) -> Handle {
         Handle(Arc::new(Shared {
             engine: Engine::new(),
@@ -68,6 +72,8 @@ impl Handle {
             store,
             proposals: Proposals::default(),
             founders,
+            peer_security,
+            peer_findings: Default::default(),
             admits_clients: watch::Sender::new(false),
             stopping: watch::Sender::new(false),
             is_disk_hung: false.into(),
@@ -249,6 +255,14 @@ impl Backend for Handle {
 
     fn witness_status(&self) -> Option<String> {
         self.engine().describe_witness(|id| self.0.describe(&self.0.store.read(), id, false).name)
+    }
+
+    fn report(&self) -> BoxFuture<'_, Option<MemberReport>> {
+        Box::pin(async move { Some(self.own_report().await) })
+    }
+
+    fn cluster_reports(&self) -> BoxFuture<'_, Vec<Observation>> {
+        Box::pin(self.survey())
     }
 
     fn awaits_witness(&self) -> bool {

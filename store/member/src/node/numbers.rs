@@ -1,8 +1,9 @@
 //! Metrics of protocol, disk and peers, under etcd's names.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
-use synod_core::{Lineage, Managed, Role};
+use synod_core::{Lineage, Managed, NodeId, Role};
 use synod_front::metrics::{Kind, Page};
 use synod_front::unlabelled;
 use synod_kv::op::AlarmKind;
@@ -105,6 +106,8 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
         page.sample("synod_alarm_active", &[("alarm", name)], flag(is_active));
     }
 
+    write_members(shared, page);
+
     let head = shared.store.read().lineage().and_then(Lineage::head);
     page.family(
         "synod_history_info",
@@ -181,5 +184,38 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
     page.family(name, Kind::Histogram, "Round-Trip-Time histogram between peers.");
     for ((_, peer), id) in peers.iter().zip(&names) {
         page.histogram_samples(name, &[("To", id)], &peer.round_trips);
+    }
+}
+
+/// Writes the members by name, so that an alert can name a dead one even if Prometheus no longer
+/// has it as a target.
+fn write_members(shared: &Shared, page: &mut Page) {
+    let me = shared.identity.member;
+    let members = shared.engine.members();
+    let links = shared.engine.peer_numbers();
+    let is_connected =
+        |id| links.iter().any(|(peer, link)| *peer == id && link.connected.load(Relaxed));
+    let name_of = |id: NodeId| {
+        let name = shared.describe(&shared.store.read(), id, false).name;
+        if name.is_empty() { format!("{:x}", id.0) } else { name }
+    };
+    page.family("synod_member_info", Kind::Gauge, "The name of this member.");
+    page.sample("synod_member_info", &[("member", &name_of(me))], 1);
+    // A member and its replacement have one name, and a page may have a sample only once.
+    let mut peers = BTreeMap::<String, bool>::new();
+    for id in members.all().filter(|id| *id != me) {
+        *peers.entry(name_of(id)).or_default() |= is_connected(id);
+    }
+    page.family("synod_peer_connected", Kind::Gauge, "Whether this member is connected to a peer.");
+    for (name, is_connected) in peers {
+        page.sample("synod_peer_connected", &[("member", &name)], u8::from(is_connected));
+    }
+    let voters = members.voters.len();
+    let alive = members.voters.iter().filter(|id| **id == me || is_connected(**id)).count();
+    let is_at_risk =
+        shared.engine.status().coordinator == Some(me) && alive < voters && alive <= voters / 2 + 1;
+    unlabelled! { page;
+        /// 1 at the leader if a voter is down, and no further one may fail. 0 otherwise.
+        gauge "synod_majority_at_risk" = u8::from(is_at_risk);
     }
 }

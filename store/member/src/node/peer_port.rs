@@ -9,7 +9,7 @@ use synod_front::backend::{Backend, MemberInfo};
 use synod_front::service::ETCD_VERSION;
 use synod_net::{Address, MEMBERSHIP_PATH, PageFuture};
 
-use super::{Handle, cluster_page, corruption};
+use super::{Handle, cluster_page, corruption, survey};
 use crate::replace::join_handler::JoinHandler;
 
 impl Handle {
@@ -35,6 +35,8 @@ impl Handle {
             "/members" => self.members_json(),
             CLUSTER_PAGE => self.cluster_json(join_handler),
             cluster_page::RESTORE_PAGE => join_handler.restored_from.clone()?,
+            survey::CLOCK_PAGE => self.clock_page(),
+            survey::REPORT_PAGE => return Some(Box::pin(self.clone().report_page())),
             MEMBERSHIP_PATH => {
                 return Some(Box::pin(join_handler.clone().answer(self.clone(), query.to_owned())));
             }

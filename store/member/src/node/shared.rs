@@ -1,14 +1,18 @@
 //! What the node's task and the services share.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use synod::engine::Engine;
 use synod_core::{NodeId, Order};
 use synod_front::backend::{Identity, MemberInfo, SharedStore};
 use synod_front::call::wakers::WatchWakers;
 use synod_front::contract::Contract;
+use synod_front::diagnosis::CertificateRefusal;
 use synod_kv::Store;
+use synod_net::PeerSecurity;
 use synod_proxy::testimony::signer::AnswerSigner;
 use tokio::sync::{Notify, watch};
 
@@ -24,6 +28,8 @@ pub(crate) struct Shared {
     pub(crate) proposals: Proposals,
     /// The initial members, used until they have published their names and URLs.
     pub(crate) founders: Vec<MemberInfo>,
+    pub(crate) peer_security: Arc<PeerSecurity>,
+    pub(super) peer_findings: Mutex<PeerFindings>,
     /// Set by the [gate](crate::gate).
     pub(crate) admits_clients: watch::Sender<bool>,
     pub(crate) stopping: watch::Sender<bool>,
@@ -41,6 +47,13 @@ pub(crate) struct Shared {
     pub(crate) signer: OnceLock<Arc<AnswerSigner>>,
     /// The continuous backup, if there is one.
     pub(crate) backup: OnceLock<Arc<synod_backup::Backup>>,
+}
+
+/// The results of the last check of the peers' certificates and clocks.
+#[derive(Clone, Default)]
+pub(super) struct PeerFindings {
+    pub(super) refusals: BTreeMap<NodeId, CertificateRefusal>,
+    pub(super) clock_offset_millis: Option<i64>,
 }
 
 impl Shared {
