@@ -4,6 +4,33 @@
 groups:
   - name: synod
     rules:
+      - alert: SynodClusterDown
+        # Service discovery drops the targets of deleted pods, so a cluster is remembered for an hour.
+        expr: |
+          (count by (job, namespace, app_kubernetes_io_instance) (last_over_time(etcd_server_has_leader{job=~".*(synod|etcd).*"}[1h]))
+            or count by (job, namespace, app_kubernetes_io_instance) (up{job=~".*(synod|etcd).*"} == 0))
+          unless max by (job, namespace, app_kubernetes_io_instance) (etcd_server_has_leader{job=~".*(synod|etcd).*"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} is down: no member that answers has a leader"
+          description: "Start the members that SynodMemberDown names."
+          runbook: docs/runbooks.md#synodclusterdown
+      - alert: SynodMemberDown
+        # A target that is down, with its last name if that is known; or a member that is no target, and that no peer reaches.
+        expr: |
+          (up{job=~".*(synod|etcd).*"} == 0) * on (job, instance) group_left (member)
+              topk by (job, instance) (1, last_over_time(synod_member_info{job=~".*(synod|etcd).*"}[7d]))
+            or on (job, instance) up{job=~".*(synod|etcd).*"} == 0
+            or on (job, namespace, app_kubernetes_io_instance, member) (
+              max by (job, namespace, app_kubernetes_io_instance, member) (synod_peer_connected{job=~".*(synod|etcd).*"}) == 0
+              unless on (job, namespace, app_kubernetes_io_instance, member) synod_member_info{job=~".*(synod|etcd).*"})
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the member {{ or $labels.member $labels.instance }} is down"
+          description: "Restart it, or replace it. `synod status --cluster` shows the whole cluster."
+          runbook: docs/runbooks.md#synodmemberdown
       - alert: SynodNoLeader
         expr: etcd_server_has_leader{job=~".*(synod|etcd).*"} == 0
         for: 1m
@@ -21,14 +48,17 @@ groups:
           description: "Check that the other members run, and the network between this member and their peer ports (docs/failover.md)."
           runbook: docs/runbooks.md#synodmemberisolated
       - alert: SynodMajorityAtRisk
+        # The cluster serves, a voter is down, and the others are a bare majority: by the scrapes, or by the leader's own view.
         # Only voters count. A target that is down keeps its last reported role for seven days.
         expr: |
-          sum by (job, namespace, app_kubernetes_io_instance) (
+          (sum by (job, namespace, app_kubernetes_io_instance) (
               up{job=~".*(synod|etcd).*"} unless last_over_time(etcd_server_is_learner{job=~".*(synod|etcd).*"}[7d]) == 1)
             <= floor(count by (job, namespace, app_kubernetes_io_instance) (
               up{job=~".*(synod|etcd).*"} unless last_over_time(etcd_server_is_learner{job=~".*(synod|etcd).*"}[7d]) == 1) / 2) + 1
-            and count by (job, namespace, app_kubernetes_io_instance) (
-              up{job=~".*(synod|etcd).*"} unless last_over_time(etcd_server_is_learner{job=~".*(synod|etcd).*"}[7d]) == 1) > 2
+            and min by (job, namespace, app_kubernetes_io_instance) (
+              up{job=~".*(synod|etcd).*"} unless last_over_time(etcd_server_is_learner{job=~".*(synod|etcd).*"}[7d]) == 1) == 0
+            or max by (job, namespace, app_kubernetes_io_instance) (synod_majority_at_risk{job=~".*(synod|etcd).*"}) == 1)
+          and max by (job, namespace, app_kubernetes_io_instance) (etcd_server_has_leader{job=~".*(synod|etcd).*"}) == 1
         for: 3m
         labels: {severity: critical}
         annotations:
