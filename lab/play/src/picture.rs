@@ -92,8 +92,8 @@ pub(crate) enum CellState {
     Written,
     /// The replica knows that the entry is decided.
     Decided,
-    /// The entry has lost its position: some replica has decided a different entry there. A block
-    /// is never doomed, because its fork can still win.
+    /// Some replica has decided a different entry at this position, or at the position of an entry
+    /// on which this one builds. A block is never doomed, because its fork can still win.
     Doomed,
 }
 

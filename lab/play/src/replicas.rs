@@ -101,7 +101,8 @@ pub(crate) fn shorten_logs(replicas: &mut [ReplicaView]) {
     }
 }
 
-/// Marks each undecided entry at whose position some replica has decided a different entry.
+/// Marks each undecided entry at whose position some replica has decided a different entry, and the
+/// entries that build on it.
 ///
 /// Call this before [`shorten_logs`], or a long log would already have lost the decisions that doom
 /// the entries of a short one.
@@ -118,18 +119,25 @@ pub(crate) fn mark_doomed<S: Shown>(replicas: &mut [ReplicaView]) {
             decided_at.insert(cell.at, cell.clone());
         }
     }
-    for cell in replicas.iter_mut().flat_map(|replica| &mut replica.log.cells) {
-        // A decided entry stays decided even if another replica has decided differently, so that
-        // the page shows both decisions.
-        if cell.state == CellState::Decided {
-            continue;
-        }
-        let Some(decided) = decided_at.get(&cell.at) else { continue };
-        // A cell's `mark` is its term. In Raft, the same command in another term is another entry.
-        // In Paxos it is the same value, accepted in another ballot.
-        let has_other_term = S::TERM_IDENTIFIES_ENTRY && cell.mark != decided.mark;
-        if has_other_term || cell.text != decided.text {
-            cell.state = CellState::Doomed;
+    for replica in replicas {
+        let mut follows_doomed_entry = false;
+        for cell in &mut replica.log.cells {
+            // A decided entry stays decided even if another replica has decided differently, so that
+            // the page shows both decisions.
+            if cell.state == CellState::Decided {
+                continue;
+            }
+            // A cell's `mark` is its term. In Raft, the same command in another term is another
+            // entry. In Paxos it is the same value, accepted in another ballot.
+            let has_lost_position = decided_at.get(&cell.at).is_some_and(|decided| {
+                cell.text != decided.text || (S::TERM_IDENTIFIES_ENTRY && cell.mark != decided.mark)
+            });
+            if has_lost_position || follows_doomed_entry {
+                cell.state = CellState::Doomed;
+                // Where a term identifies an entry, each entry builds on the one before it. In
+                // Paxos the positions are independent.
+                follows_doomed_entry = S::TERM_IDENTIFIES_ENTRY;
+            }
         }
     }
 }

@@ -1,5 +1,5 @@
 // The chain of proof of work: all blocks that any replica has, with their branches and whose best block is which.
-const BLOCK = { wide: 56, high: 34, stepX: 68, stepY: 54 };
+const BLOCK = { wide: 56, high: 34, stepX: 68, stepY: 54, tipsInLine: 2, line: 13 };
 
 const drawn = (tag, properties, ...children) => {
   const element = document.createElementNS("http://www.w3.org/2000/svg", tag);
@@ -28,7 +28,10 @@ const chain = (frame) => {
   const all = blocks(frame.nodes), rows = new Map(), taken = new Set(), names = new Map(all.map((it) => [it.mark, it]));
   $("chain").hidden = !all.length;
   if (!all.length) return;
-  const lowest = all[0].at, x = (it) => (it.at - lowest) * BLOCK.stepX + 4, y = (it) => rows.get(it.mark) * BLOCK.stepY + 4;
+  // The names below a block wrap, or they would run into the next block's.
+  const tipLines = (it) => (it.tip.length === frame.nodes.length ? ["all"] : it.tip.flatMap((_, i) => (i % BLOCK.tipsInLine ? [] : it.tip.slice(i, i + BLOCK.tipsInLine).join(" "))));
+  const stepY = BLOCK.stepY + BLOCK.line * (Math.max(1, ...all.map((it) => tipLines(it).length)) - 1);
+  const lowest = all[0].at, x = (it) => (it.at - lowest) * BLOCK.stepX + 4, y = (it) => rows.get(it.mark) * stepY + 4;
   for (const it of all) {
     // A block stands next to its parent if no other child does.
     let row = rows.get(it.after) ?? 0;
@@ -45,9 +48,9 @@ const chain = (frame) => {
       drawn("title", {}, `Block ${it.at} ${it.mark}, ${it.text}: ${it.on.length ? `on the best chain of ${it.on.join(", ")}` : "on no best chain any more"}`),
       drawn("rect", { width: BLOCK.wide, height: BLOCK.high, rx: 5 }),
       drawn("text", { x: 6, y: 14 }, text), drawn("text", { x: 6, y: 28, class: "mark" }, origin),
-      drawn("text", { x: 0, y: BLOCK.high + 13, class: "tip" }, it.tip.length ? `▲ ${it.tip.length === frame.nodes.length ? "all" : it.tip.join(" ")}` : "")));
+      ...tipLines(it).map((names, i) => drawn("text", { x: 0, y: BLOCK.high + BLOCK.line * (i + 1), class: "tip" }, `▲ ${names}`))));
   }
-  const width = (all.at(-1).at - lowest + 1) * BLOCK.stepX, height = (Math.max(...rows.values()) + 1) * BLOCK.stepY + 4;
+  const width = (all.at(-1).at - lowest + 1) * BLOCK.stepX, height = (Math.max(...rows.values()) + 1) * stepY + 4;
   const tips = all.filter((it) => it.tip.length).map((it) => `${it.tip.join(", ")} at block ${it.at} ${it.mark}`);
   $("tree").replaceChildren(drawn("svg", { width, height, role: "img", "aria-label": `Best blocks: ${tips.join("; ")}` }, ...lines, ...boxes));
   $("tree").scrollLeft = width;

@@ -1,9 +1,9 @@
 // The course: it plays a lesson one step at a time, asks the question, and shows the explanation at the end.
 // A step of a lesson is a block of its script. The position in the script is the game's, so a link can hold it.
 /* global $, h, put, refill, still, game, contents, go, inTurn, lessons, learn, start, cutTail, isClusterLine */
-/* global address, read */
+/* global address, read, tell */
 /* exported currentView, resetCourse, hurry, leaveCourse, renderCourse, fillContents, courseClicks */
-/* exported recordAddress, followAddress, ENDING, isAtEnd */
+/* exported recordAddress, followAddress, beginHistoryEntry, ENDING, isAtEnd, freeze, restingPlace, keepFocus */
 
 /** The time for a command that moves messages or timers, and for any other command, in milliseconds. */
 const MOVING_MS = 1000;
@@ -21,11 +21,14 @@ const course = {
   guess: null,
   /** Whether the explanation is shown in place of the last step's text. */
   explains: false,
-  /** While a step is playing, this function skips to its end. */
-  skip: null,
-  /** The lesson and the position that the student left for free play. */
+  /** While a step is playing, this function ends it: with "skipped" at its end, with "frozen" where it is. */
+  interrupt: null,
+  /** The lesson, the position and the guess that the student left for free play. */
   bookmark: null,
 };
+
+/** The key in the browser's storage for the names of the finished lessons. */
+const FINISHED_KEY = "synod-finished-lessons";
 
 const isInCourse = () => Boolean(game.lesson?.course);
 const courseLessons = () => lessons().filter((lesson) => lesson.course);
@@ -68,10 +71,30 @@ const showEnding = () => {
     $("ending-title").focus();
     scrollTo(0, 0);
     recordAddress();
+    return true;
   });
 };
 
-const hurry = () => course.skip?.();
+const hurry = () => course.interrupt?.("skipped");
+const freeze = () => course.interrupt?.("frozen");
+
+/** Where a game opens if its address has this position. A lesson's text is true only of the end of its step. */
+const restingPlace = (at) => {
+  const line = game.lines[Math.max(1, at) - 1];
+  return isInCourse() && line ? endOfStep(line.block) : at;
+};
+
+/** If the control that had the keyboard's focus is gone or disabled, the button that continues the game gets the focus. */
+const keepFocus = (before) => {
+  const now = document.activeElement;
+  const isLost = now === document.body || now.disabled || !now.checkVisibility();
+  if (before !== document.body && isLost) focusMainButton();
+};
+
+const focusMainButton = () => {
+  const buttons = ["onward", "step", "back"].map($);
+  buttons.find((button) => button.checkVisibility() && !button.disabled)?.focus({ preventScroll: true });
+};
 
 /** Whether the command before this position moves a message or a timer. */
 const movesSomething = (at) => {
@@ -85,24 +108,24 @@ const playStep = async (step, slowdown = 1) => {
   const begin = endOfStep(step - 1);
   const end = endOfStep(step);
   if (still.matches || game.lines.slice(begin, end).some(isClusterLine)) return go(end, 0);
-  let isSkipped = false;
-  const skipped = new Promise((resolve) => {
-    course.skip = () => {
-      isSkipped = true;
+  let interruption = null;
+  const interrupted = new Promise((resolve) => {
+    course.interrupt = (how) => {
+      interruption ??= how;
       resolve();
     };
   });
   try {
     await go(begin, 0);
-    for (let at = begin + 1; at <= end && !isSkipped; at += 1) {
+    for (let at = begin + 1; at <= end && !interruption; at += 1) {
       const duration = slowdown * Math.min(movesSomething(at) ? MOVING_MS : RESTING_MS, STEP_MS_MAX / (end - begin));
       await go(at, duration);
-      if (at < end) await Promise.race([skipped, new Promise((resolve) => setTimeout(resolve, duration))]);
+      if (at < end) await Promise.race([interrupted, new Promise((resolve) => setTimeout(resolve, duration))]);
     }
   } finally {
-    course.skip = null;
+    course.interrupt = null;
   }
-  if (isSkipped) await go(end, 0);
+  if (interruption === "skipped") await go(end, 0);
 };
 
 /** Runs an action of the course after the clicks before it, unless one of those has left the course. */
@@ -117,7 +140,7 @@ const inCourseTurn = (action) => {
 };
 
 const onward = () => {
-  if (course.skip) return hurry();
+  if (course.interrupt) return hurry();
   if (course.explains) {
     const all = courseLessons();
     const next = all[all.findIndex((lesson) => lesson.name === game.lesson.name) + 1];
@@ -128,6 +151,7 @@ const onward = () => {
     if (game.at < endOfStep(step)) return go(endOfStep(step), 0);
     if (step < lastStep()) return playStep(step + 1);
     course.explains = true;
+    markFinished(game.lesson.name);
     return go(game.at, 0);
   });
 };
@@ -141,7 +165,7 @@ const previous = () => inCourseTurn(() => {
 /** Turns the lesson into a free game at the present position. The lesson's texts would no longer be true of it. */
 const leaveCourse = () => {
   if (!isInCourse()) return;
-  course.bookmark = { story: game.lesson.story, at: game.at };
+  course.bookmark = { story: game.lesson.story, at: game.at, guess: course.guess };
   game.lesson = null;
   cutTail();
   for (const line of game.lines) line.note = "";
@@ -152,50 +176,74 @@ let addressesOpening = 0;
 
 const lessonIn = (fragment) => (fragment === ENDING ? ENDING : new URLSearchParams(fragment.slice(1)).get("lesson"));
 
-/** Writes the game into the browser's history. The entry holds the bookmark, so that the bookmark survives a reload. */
+/** Whether the next address replaces a game, which the browser's Back button must be able to restore. */
+let isNewEntry = false;
+
+const beginHistoryEntry = () => {
+  isNewEntry = true;
+};
+
+/** Writes the game into the browser's history. The entry holds what must survive a reload, but belongs in no link. */
 const writeHistory = (method, url) => {
+  const { bookmark, guess, explains } = course;
+  isNewEntry = false;
   try {
-    history[method]({ bookmark: course.bookmark }, "", url);
+    history[method]({ bookmark, guess, explains }, "", url);
   } catch {
     // The browser limits how often a page may do this. The next step writes the address again.
   }
 };
 
-/** Updates the address. Entering or leaving a lesson adds an entry, so that the browser's Back button undoes it. */
+/** Updates the address. A new game, and entering or leaving a lesson, adds an entry, so that the browser's Back button undoes it. */
 const recordAddress = () => {
   if (addressesOpening > 0) return;
   const url = address();
-  writeHistory(lessonIn(url) === lessonIn(location.hash) ? "replaceState" : "pushState", url);
+  const addsEntry = lessonIn(url) !== lessonIn(location.hash) || (isNewEntry && url !== location.hash);
+  writeHistory(addsEntry ? "pushState" : "replaceState", url);
 };
 
 /** Opens what the address names: at the start, and after the visitor has edited the address or pressed Back. */
 const followAddress = async () => {
-  const bookmark = history.state?.bookmark;
+  const remembered = history.state;
+  let isOpen;
   addressesOpening += 1;
   try {
-    await read();
+    isOpen = await read();
   } finally {
     addressesOpening -= 1;
   }
-  if (game.at === 0) return;
-  if (bookmark) {
-    course.bookmark = bookmark;
-    $("return").hidden = false;
-  }
-  if (addressesOpening === 0) writeHistory("replaceState", address());
+  if (!isOpen) return keepFailedAddress();
+  if (isAtEnd() || addressesOpening > 0) return undefined;
+  Object.assign(course, remembered);
+  writeHistory("replaceState", address());
+  return inTurn(() => go(game.at, 0));
+};
+
+/** After an address has failed to open, the page continues with a game in an entry of its own. The address may work later. */
+const keepFailedAddress = async () => {
+  beginHistoryEntry();
+  if (game.at > 0) return;
+  const problem = $("problem").textContent;
+  await learn("start");
+  tell(problem);
 };
 
 const choiceButton = (text, index, isOpen) => {
-  const button = h("button", { disabled: !isOpen, "aria-pressed": index === course.guess }, text);
+  const isGuess = index === course.guess;
+  const button = h("button", { disabled: !isOpen, "aria-pressed": isGuess }, text);
   button.onclick = () => {
     course.guess = index;
     onward();
   };
-  if (course.explains && index === game.lesson.right_choice) {
+  // After a wrong guess, the run is left to show the right answer.
+  if (index === game.lesson.right_choice && (isGuess || course.explains)) {
     button.classList.add("right");
     button.prepend("✓ ");
+  } else if (isGuess) {
+    button.classList.add("wrong");
+    button.prepend("✗ ");
   }
-  if (index === course.guess && !isOpen) button.append(h("small", {}, " (your guess)"));
+  if (isGuess) button.append(h("small", {}, button.className === "wrong" ? " (your guess was wrong)" : " (your guess)"));
   return button;
 };
 
@@ -253,6 +301,7 @@ const renderCourse = (frame) => {
   if (!isInCourse()) return;
   const all = courseLessons();
   const number = all.findIndex((lesson) => lesson.name === game.lesson.name) + 1;
+  $("game").classList.toggle("about-entries", currentView().shows("entry"));
   put("course-title", game.lesson.title);
   put("course-place", `Lesson ${number} of ${all.length}`);
   renderNarration();
@@ -271,7 +320,32 @@ const isNarrow = matchMedia("(max-width: 1000px)");
 
 const chooseFromContents = (open) => {
   if (isNarrow.matches) $("contents").open = false;
-  open();
+  open().then(focusMainButton);
+};
+
+/** A browser may deny a page its storage. The marks then last until the page is closed. */
+const finishedLessons = () => {
+  try {
+    return localStorage.getItem(FINISHED_KEY)?.split(" ") ?? [];
+  } catch {
+    return [];
+  }
+};
+
+const showFinished = (names) => {
+  for (const button of $("chapters").querySelectorAll("button:not(:has(.finished))")) {
+    if (names.includes(button.dataset.story)) button.append(h("span", { className: "finished", role: "img", "aria-label": "finished" }, " ✓"));
+  }
+};
+
+const markFinished = (name) => {
+  const names = [...new Set([...finishedLessons(), name])];
+  showFinished(names);
+  try {
+    localStorage.setItem(FINISHED_KEY, names.join(" "));
+  } catch {
+    // See `finishedLessons`.
+  }
 };
 
 const contentsItem = (lesson) => {
@@ -287,6 +361,7 @@ const fillContents = () => {
     number += chapter.lessons.length;
     $("chapters").append(h("h2", {}, chapter.title), list);
   }
+  showFinished(finishedLessons());
   isNarrow.onchange = () => {
     $("contents").open = !isNarrow.matches;
   };
@@ -302,7 +377,12 @@ const courseClicks = {
     leaveCourse();
     return go(game.at, 0);
   }),
-  return: () => learn(course.bookmark.story, course.bookmark.at),
+  return: async () => {
+    const { story, at, guess = null } = course.bookmark;
+    if (!(await learn(story, at))) return;
+    course.guess = guess;
+    await inTurn(() => go(game.at, 0));
+  },
   "to-ending": () => chooseFromContents(showEnding),
   "ending-play": () => start("raft"),
   sandbox: () => chooseFromContents(() => start("raft")),

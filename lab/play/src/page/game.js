@@ -1,12 +1,20 @@
 // The game: its state is a script and a place in it. A click appends a command; going back is a shorter script.
 const STEPS_AHEAD = 12, STEPS_SHOWN = 60, EXPANDED_MAX = 2000;
-const PROTOCOL_LINE = /^#[ \t]*protocol:[ \t]*(\S+)[ \t]*$/m;
+const PROTOCOL_LINE = /^[ \t]*#[ \t]*protocol:[ \t]*(\S+)[ \t]*$/im;
 const game = { protocol: "raft", lines: [], at: 0, frames: new Map(), lesson: null, film: null, running: false, opened: new Set() };
 let contents = { protocols: [], chapters: [], run: false }, queue = Promise.resolve();
 
 /** One thing after another: every click sees what the one before it did. */
 const inTurn = (run) => (queue = queue.then(run).catch((error) => tell(error.message)));
-const tell = (text) => { $("problem").textContent = text; };
+const tell = (text) => { $("problem").textContent = text; $("notice").textContent = ""; };
+const notify = (text) => { tell(""); $("notice").textContent = text; };
+const ask = async (path, options) => {
+  const answer = await fetch(path, options).catch(() => {
+    throw new Error("The playground's server does not answer, so the game is unchanged. Run `synod play` again, and repeat your last action.");
+  });
+  if (!answer.ok) throw new Error(await answer.text());
+  return answer;
+};
 
 /** A script as commands, each with the comment before it and the number of its block. */
 const parse = (script) => {
@@ -20,8 +28,8 @@ const parse = (script) => {
     else if (!line) { if (filled) block += 1; filled = false; }
     else {
       const steps = /^step (\d+)$/.exec(line);
-      const count = steps && Number(steps[1]) <= EXPANDED_MAX ? Number(steps[1]) : 1;
-      for (let i = 0; i < count; i += 1) lines.push({ text: steps ? "step" : line.replace(/^quietly\s+/, ""), note: i ? "" : note.trim(), block });
+      const expands = steps && Number(steps[1]) <= EXPANDED_MAX, count = expands ? Number(steps[1]) : 1;
+      for (let i = 0; i < count; i += 1) lines.push({ text: expands ? "step" : line.replace(/^quietly\s+/, ""), note: i ? "" : note.trim(), block });
       note = "";
       filled = true;
     }
@@ -48,27 +56,30 @@ const write = (lines) => {
   return `${out.join("\n")}\n`;
 };
 
-/** Plays the first `count` commands, and keeps the frames after the first `known`. */
-const play = async (count, known) => {
-  const script = game.lines.slice(0, count).map((line) => line.text).join("\n");
-  const answer = await fetch("play", { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify({ protocol: game.protocol, script, known }) });
-  if (!answer.ok) throw new Error(await answer.text());
-  const played = await answer.json();
-  played.frames.forEach((frame, i) => game.frames.set(played.first + i, frame));
-  played.frames.forEach(rememberDigests);
+/** Plays commands, and returns the frames after the first `known`. It leaves the game as it is, so a failure changes nothing. */
+const play = async (protocol, lines, known) => {
+  const script = lines.map((line) => line.text).join("\n");
+  const answer = await ask("play", { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify({ protocol, script, known }) });
+  const { first, frames: list, error } = await answer.json();
+  const frames = new Map(list.map((frame, i) => [first + i, frame]));
+  list.forEach(rememberDigests);
   // A violation belongs to its frame, so the page shows it on that step only.
-  const violating = played.error?.is_violation && game.frames.get(played.error.command);
-  if (violating) violating.violation = played.error.problem;
-  return played.error;
+  const violating = error?.is_violation && frames.get(error.command);
+  if (violating) violating.violation = error.problem;
+  return { frames, error };
 };
+
+const keep = (frames) => frames.forEach((frame, at) => game.frames.set(at, frame));
+const failure = (lines, error) => `${lines[error.command - 1]?.text ?? ""}: ${error.problem}`;
 
 /** The number of commands that ran before a script failed. A command that violates a property has run. */
 const commandsRun = (error) => (error.is_violation ? error.command : error.command - 1);
 
 const frameAt = async (at) => {
   if (!game.frames.has(at)) {
-    const error = await play(at, Math.max(0, at - 50));
-    if (error && !game.frames.has(at)) throw new Error(`${game.lines[error.command - 1]?.text ?? ""}: ${error.problem}`);
+    const { frames, error } = await play(game.protocol, game.lines.slice(0, at), Math.max(0, at - 50));
+    keep(frames);
+    if (error && !game.frames.has(at)) throw new Error(failure(game.lines, error));
   }
   return game.frames.get(at);
 };
@@ -77,10 +88,12 @@ const frameAt = async (at) => {
 const go = async (at, duration = 700) => {
   const place = Math.max(1, Math.min(at, game.lines.length));
   const frame = await frameAt(place), before = place === game.at + 1 ? game.frames.get(game.at) : null;
+  const focused = document.activeElement;
   game.at = place;
   // The texts come first, because they determine how much room the stage has.
   render(frame);
   show(frame, before, before ? duration : 0, currentView(), game.film ? null : menu);
+  keepFocus(focused);
 };
 
 const cutTail = () => {
@@ -88,24 +101,30 @@ const cutTail = () => {
   for (const at of game.frames.keys()) if (at > game.at) game.frames.delete(at);
 };
 
-/** Appends commands behind the present place; what followed there is gone. */
+const withCommands = (commands) => {
+  const block = game.lines[game.at - 1]?.block ?? 0;
+  return [...game.lines.slice(0, game.at), ...commands.map((text) => ({ text, note: "", block }))];
+};
+
+/** Appends commands behind the present place; what followed there is left to the browser's Back button. */
 const append = async (...commands) => {
+  const lines = withCommands(commands), { frames, error } = await play(game.protocol, lines, game.at);
+  if (error && !error.is_violation) tell(failure(lines, error));
+  const count = error ? commandsRun(error) : lines.length;
+  if (count <= game.at) return false;
+  if (game.at < game.lines.length) beginHistoryEntry();
+  leaveCourse();
   cutTail();
-  const block = game.lines.at(-1)?.block ?? 0;
-  game.lines.push(...commands.map((text) => ({ text, note: "", block })));
-  const error = await play(game.lines.length, game.at);
-  if (error) {
-    if (!error.is_violation) tell(`${game.lines[error.command - 1]?.text ?? ""}: ${error.problem}`);
-    game.lines.length = Math.max(game.at, commandsRun(error));
-  }
-  return !error;
+  game.lines = lines.slice(0, count);
+  keep(frames);
+  return true;
 };
 
 const act = (...commands) => {
   stop();
   tell("");
   $("menu").hidePopover();
-  return inTurn(async () => { leaveCourse(); await append(...commands); await go(game.lines.length); });
+  return inTurn(async () => { if (await append(...commands)) await go(game.lines.length); });
 };
 
 const forward = async () => {
@@ -115,60 +134,75 @@ const forward = async () => {
 };
 
 const pace = () => 2200 / Number($("speed").value);
-const stop = () => { game.running = false; $("run").textContent = "Run"; hurry(); };
+const stop = () => { game.running = game.continuing = false; $("run").textContent = "Run"; hurry(); };
+/** Stops all movement where it is, so that what the user has pressed stays in its place. */
+const pause = () => { freeze(); stop(); };
 const run = async () => {
   if (game.running) return stop();
-  game.running = true;
-  const scriptLength = game.lines.length;
+  const turn = game.running = {};
+  // A script of its own is played to its end; then steps are computed some time ahead, and join the game one by one.
+  let ahead = { frames: new Map() };
+  const advance = async () => {
+    if (game.at >= game.lines.length) {
+      if (game.film) return stop();
+      const lines = withCommands(Array(STEPS_AHEAD).fill("step"));
+      if (!ahead.frames.has(game.at + 1)) ahead = await play(game.protocol, lines, game.at);
+      if (game.running !== turn) return;
+      if (!ahead.frames.has(game.at + 1)) { if (!ahead.error.is_violation) tell(failure(lines, ahead.error)); return stop(); }
+      game.lines.push(lines[game.at]);
+      game.frames.set(game.at + 1, ahead.frames.get(game.at + 1));
+    }
+    await go(game.at + 1, pace() * 0.9);
+  };
   $("run").textContent = "Stop";
-  while (game.running) {
+  while (game.running === turn) {
     const began = performance.now();
-    await inTurn(async () => {
-      if (game.film && game.at >= game.lines.length) return stop();
-      // A script of its own is played to its end; then steps are computed some time ahead.
-      if (game.at >= game.lines.length && !(await append(...Array(STEPS_AHEAD).fill("step"))) && game.at >= game.lines.length) return stop();
-      if (game.running) await go(game.at + 1, pace() * 0.9);
-    });
+    await inTurn(() => game.running === turn && advance().catch((error) => { stop(); throw error; }));
     await new Promise((done) => setTimeout(done, Math.max(0, pace() - (performance.now() - began))));
   }
-  if (!game.lesson && !game.film) inTurn(async () => {
-    // Only the steps that were computed ahead are dropped. The rest of an opened script stays, and so does its violation.
-    if (game.at < scriptLength) return;
-    cutTail();
-    render(game.frames.get(game.at));
-  });
 };
 
-/** Begins a game from a script. `clusterHint` is added to an error in the script's `cluster` line. */
+const showProtocol = () => {
+  $("protocol").value = game.protocol;
+  $("size").value = /^cluster (\d)/.exec(game.lines[0]?.text)?.[1] ?? game.frames.get(1)?.nodes.length ?? 3;
+  $("about").textContent = contents.protocols.find((it) => it.name === game.protocol)?.about ?? "";
+};
+
+/**
+ * Begins a game from a script, and resolves to true. If no command of the script runs, the present game continues.
+ * `clusterHint` is added to an error in the script's `cluster` line.
+ */
 const open = (protocol, script, at, lesson = null, clusterHint = "") => {
   stop();
   tell("");
-  return inTurn(async () => {
-    Object.assign(game, { protocol, lines: parse(script), at: 0, frames: new Map(), lesson, film: null });
+  const replace = async () => {
+    const lines = parse(script), { frames, error } = await play(protocol, lines, 0);
+    const count = !error ? lines.length : frames.size ? commandsRun(error) : 0;
+    let problem = lines.length ? "" : "The script is empty: it begins with “cluster 3”.";
+    if (error && !error.is_violation) {
+      const line = lines[error.command - 1];
+      problem = `Line “${line?.text.slice(0, 80)}”: ${error.problem.slice(0, 400)}${line && isClusterLine(line) ? clusterHint : ""}`;
+    }
+    if (!count) throw new Error(`${game.at ? "The script was not opened, and your game continues. " : ""}${problem}`);
+    tell(problem);
+    if (game.at) beginHistoryEntry();
+    Object.assign(game, { protocol, lines: lines.slice(0, count), at: 0, frames, lesson, film: null });
     resetCourse();
     game.opened.clear();
-    $("protocol").value = protocol;
-    $("size").value = /^cluster (\d)/.exec(game.lines[0]?.text)?.[1] ?? 3;
-    $("about").textContent = contents.protocols.find((it) => it.name === protocol)?.about ?? "";
     put("violation", "");
-    const error = await play(game.lines.length, 0);
-    if (error) {
-      const line = game.lines[error.command - 1];
-      const hint = line && isClusterLine(line) ? clusterHint : "";
-      if (!error.is_violation) tell(`Line “${line?.text}”: ${error.problem}${hint}`);
-      game.lines.length = commandsRun(error);
-    }
-    if (game.lines.length) await go(at ?? game.lines.length);
-    else throw new Error($("problem").textContent || "The script is empty: it begins with “cluster 3”.");
-  });
+    await go(restingPlace(at ?? count));
+    return true;
+  };
+  return inTurn(() => replace().finally(showProtocol));
 };
 
-/** Opens the text of a file under the protocol that it names, or else under the selected protocol. */
-const openFile = (script) => {
-  const named = PROTOCOL_LINE.exec(script)?.[1];
-  const isKnown = contents.protocols.some((protocol) => protocol.name === named);
-  const protocol = isKnown ? named : game.protocol;
-  return open(protocol, script, null, null, `. Check that the script was written for the selected protocol, ${protocol}.`);
+/** Opens the text of a file under the protocol that it names, or that its name begins with, or else under the selected protocol. */
+const openFile = async (script, fileName = "") => {
+  const names = contents.protocols.map((it) => it.name), named = PROTOCOL_LINE.exec(script)?.[1].toLowerCase();
+  if (named && !names.includes(named)) return tell(`The script was not opened, and your game continues. There is no protocol “${named}”; the protocols are ${names.join(", ")}.`);
+  const protocol = named ?? names.find((name) => name === /^[a-z]+(-[a-z]+)*/.exec(fileName)?.[0]) ?? game.protocol;
+  const isOpen = await open(protocol, script, null, null, `. Check that the script was written for the selected protocol, ${protocol}.`);
+  if (isOpen && !named) $("notice").textContent = `The script has no line “# protocol: NAME”, so it is played under ${protocol}.`;
 };
 
 /** Shows the end of a simulated run: before its last step, if that is a violation. */
@@ -176,21 +210,19 @@ const watch = () => {
   stop();
   tell("");
   return inTurn(async () => {
-    const answer = await fetch("run");
-    if (!answer.ok) throw new Error(await answer.text());
-    const { about, steps } = await answer.json();
+    const { about, steps } = await (await ask("run")).json();
     if (!steps.length) throw new Error(`The run ended before its first step. ${about.property ?? ""} ${about.evidence}`);
     const lines = steps.map((step) => ({ text: step.title, note: "", block: 0 }));
     const frames = new Map(steps.map((step, i) => [i + 1, step.frame]));
+    if (game.at) beginHistoryEntry();
     Object.assign(game, { protocol: about.protocol, lines, at: 0, frames, lesson: null, film: about });
     resetCourse();
     frames.forEach(rememberDigests);
     game.opened.clear();
     if (about.property) game.opened.add(lines.length);
-    $("protocol").value = about.protocol;
-    $("size").value = steps[0].frame.nodes.length;
-    $("about").textContent = contents.protocols.find((it) => it.name === about.protocol)?.about ?? "";
+    showProtocol();
     await go(about.property ? lines.length - 1 : lines.length);
+    return true;
   });
 };
 
@@ -207,12 +239,9 @@ const tellFilm = (film) => {
 const lessons = () => contents.chapters.flatMap((chapter) => chapter.lessons.map((lesson) => ({ ...lesson, chapter: chapter.title, course: chapter.course })));
 const learn = async (story, at = null) => {
   const lesson = lessons().find((it) => it.story === story);
-  const answer = await fetch(`story/${story}`);
-  if (!lesson || !answer.ok) {
-    if (!game.lines.length) await learn("start");
-    return tell(`There is no lesson “${story}”.`);
-  }
-  const script = await answer.text();
+  if (!lesson) return tell(`There is no lesson “${story}”.`);
+  const script = await ask(`story/${story}`).then((answer) => answer.text(), (error) => tell(error.message));
+  if (!script) return;
   $("answer").textContent = "";
   const end = parse(script).findLastIndex((line) => line.block === 0) + 1;
   return open(lesson.protocol, script, at ?? (lesson.course ? end : 1), { ...lesson, script: write(parse(script)) });
@@ -224,8 +253,8 @@ const endOfBlock = () => {
   return game.lines.findLastIndex((line) => line.block === block) + 1;
 };
 const goOn = () => { stop(); return inTurn(async () => {
-  const end = endOfBlock(), left = end - game.at;
-  for (let at = game.at + 1; at <= end; at += 1) {
+  const end = endOfBlock(), left = end - game.at, turn = game.continuing = {};
+  for (let at = game.at + 1; at <= end && game.continuing === turn; at += 1) {
     await go(at, 420);
     if (!still.matches) await new Promise((done) => setTimeout(done, Math.min(450, 4000 / left)));
   }
@@ -235,20 +264,22 @@ const address = () => {
   if (isAtEnd()) return ENDING;
   if (game.film) return location.pathname;
   const is = game.lesson && game.lesson.script === write(game.lines);
-  const words = is ? { lesson: game.lesson.story, at: game.at } : { protocol: game.protocol, script: write(game.lines.slice(0, game.at)) };
+  const words = is ? { lesson: game.lesson.story, at: game.at } : { protocol: game.protocol, script: write(game.lines) };
+  if (game.at < game.lines.length) words.at = game.at;
   return `#${new URLSearchParams(words)}`;
 };
 
 const read = async () => {
   const words = new URLSearchParams(location.hash.slice(1));
-  if (location.hash && location.hash === address()) return;
+  const at = /^\d+$/.test(words.get("at")) ? Number(words.get("at")) : null;
+  if (game.at && location.hash === address()) return true;
   if (location.hash === ENDING) return showEnding();
   if (contents.run && !words.size) return watch();
   if (!words.size) return learn("start");
-  if (words.has("lesson")) return learn(words.get("lesson"), words.has("at") ? Number(words.get("at")) : null);
+  if (words.has("lesson")) return learn(words.get("lesson"), at);
   const protocol = contents.protocols.find((it) => it.name === (words.get("protocol") ?? "raft"));
   if (!protocol) return tell(`There is no protocol “${words.get("protocol")}”.`);
-  return open(protocol.name, words.get("script") ?? protocol.beginning);
+  return open(protocol.name, words.get("script") ?? protocol.beginning, at);
 };
 
 /** The simulator's own text, for a reader who asks for it. */
@@ -346,6 +377,7 @@ const render = (frame) => {
 
 const menu = {
   open(target, ...children) {
+    pause();
     const element = $("menu"), edge = target.getBoundingClientRect?.() ?? target;
     element.replaceChildren(...children);
     element.showPopover();
@@ -389,6 +421,7 @@ const menu = {
       children.push(rawText(flight.text));
     }
     if (game.film) return this.open(target, ...children);
+    if (!stage.frame.flights.some((it) => it.n === flight.n)) return this.open(target, ...children, h("p", {}, "This message is no longer in flight."));
     if (flight.until > stage.frame.time) children.push(h("p", {}, `Delayed until ${flight.until / 1e6} s`));
     this.open(target, ...children, this.buttons([["Deliver", `deliver ${n}`], ["Drop", `drop ${n}`], ["Duplicate", `double ${n}`], ["Delay", `delay ${n} 200ms`]]));
   },
@@ -418,16 +451,19 @@ const listen = () => {
   const clicks = {
     ...courseClicks,
     new: () => start(game.protocol, $("size").value),
-    share: async () => { try { await navigator.clipboard.writeText(location.href); tell("The link is copied."); } catch { tell(`The link is the page's address: ${location.href}`); } },
+    share: async () => { try { await navigator.clipboard.writeText(location.href); notify("The link is copied."); } catch { notify(`The link is the page's address: ${location.href}`); } },
     save: () => {
-      const link = h("a", { href: URL.createObjectURL(new Blob([write(game.lines.slice(0, game.at))], { type: "text/plain" })), download: `${game.protocol}.trace` });
+      stop();
+      const script = `# protocol: ${game.protocol}\n${write(game.lines.slice(0, game.at))}`;
+      const link = h("a", { href: URL.createObjectURL(new Blob([script], { type: "text/plain" })), download: `${game.protocol}.trace` });
       link.click();
-      tell(`Replay it with: synod simulate script --protocol ${game.protocol} ${game.protocol}.trace`);
+      const part = game.at < game.lines.length ? ` up to this step, ${game.at} of ${game.lines.length}` : "";
+      notify(`The game is saved${part}. Replay it with: synod simulate script --protocol ${game.protocol} ${game.protocol}.trace`);
     },
     rerun: watch,
     load: () => {
       const input = h("input", { type: "file" });
-      input.onchange = async () => openFile(await input.files[0].text());
+      input.onchange = async () => openFile(await input.files[0].text(), input.files[0].name);
       input.click();
     },
     first: () => { stop(); inTurn(() => go(1)); },
@@ -444,9 +480,15 @@ const listen = () => {
   $("size").addEventListener("change", (event) => start(game.protocol, event.target.value));
   $("place").addEventListener("input", (event) => { stop(); const at = Number(event.target.value); inTurn(() => go(at)); });
   stage.openMessage = (target, flight) => menu.flight(target, flight);
+  // A message may have moved on by the time that the button is released.
+  let pressed = {};
+  $("board").addEventListener("pointerdown", (event) => {
+    pressed = hit(event);
+    if (pressed.flight || pressed.link || event.target.closest("button")) pause();
+  });
   $("stage").addEventListener("click", (event) => {
     if (event.target.closest("button")) return;
-    const { flight, link } = hit(event), at = { left: event.clientX, bottom: event.clientY };
+    const { flight, link } = pressed, at = { left: event.clientX, bottom: event.clientY };
     if (flight) menu.flight(at, flight);
     else if (link && !game.film && !event.target.closest(".node")) menu.link(at, link);
   });

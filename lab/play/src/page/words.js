@@ -293,8 +293,10 @@ const cellWords = (cell, protocol) => {
 const promiseWords = (node) => {
   const vote = /^voted for (\w+) in (term \d+)/.exec(node.promise);
   if (vote && vote[2] === node.term) return vote[1] === node.id ? "voted for itself" : `voted for ${vote[1]}`;
-  const promise = /^promised b(\d+)\S*( in slot \d+)?$/.exec(node.promise);
-  return promise ? `promised ballot ${promise[1]}` : "";
+  const promise = /^promised b(\d+)\S*(?: in slot (\d+))?$/.exec(node.promise);
+  if (!promise) return "";
+  // In basic Paxos each position has its own ballots. The lessons argue about the first position.
+  return `promised ballot ${promise[1]}${promise[2] > 1 ? `\nfor position ${promise[2]}` : ""}`;
 };
 
 const durationWords = (micros) => (micros < 1e6 ? `${Math.ceil(micros / 1e3)} ms` : `${(micros / 1e6).toFixed(1)} s`);
