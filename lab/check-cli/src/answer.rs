@@ -20,7 +20,7 @@ const STEPS: u64 = 5_000_000;
 pub struct Answer {
     /// The text for the user.
     pub text: String,
-    /// The operations that show a violation, in the order in which the text numbers them.
+    /// The operations that the text lists, in the order in which it numbers them.
     pub cited_lines: Vec<u32>,
     /// The read that the text blames, if there is one.
     pub blamed_line: Option<u32>,

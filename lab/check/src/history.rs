@@ -339,6 +339,9 @@ pub struct History {
     pub(crate) final_reads: Vec<Time>,
     /// Whether the importer has assumed `initial`, because nobody declared it.
     pub(crate) is_initial_assumed: bool,
+    /// A time of the input, multiplied by ten to this power, is the time of an operation. It is 0
+    /// unless the input has times with fractions.
+    pub(crate) time_decimals: u32,
 }
 
 impl History {
@@ -382,6 +385,7 @@ impl History {
             workload: Workload::Model,
             final_reads: Vec::new(),
             is_initial_assumed: false,
+            time_decimals: 0,
         }
     }
 
@@ -498,6 +502,7 @@ impl History {
             workload: Workload::Model,
             final_reads: Vec::new(),
             is_initial_assumed: false,
+            time_decimals: self.time_decimals,
         }
     }
 

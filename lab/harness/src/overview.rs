@@ -286,12 +286,12 @@ fn fault_table(faults: &[InjectedFault]) -> String {
 fn write_fault_row(out: &mut String, fault: &InjectedFault) {
     let duration = fault.to.saturating_sub(fault.from);
     // A click shows the fault in the diagram, with a little of the time before and after it. The
-    // diagram's JavaScript function `go` takes a start and a duration in nanoseconds, and the link
-    // `#tools` scrolls to the diagram's toolbar.
+    // diagram's JavaScript function `visit` takes a start and a duration in nanoseconds, and the
+    // link `#tools` scrolls to the diagram's toolbar.
     let margin = duration / 8;
     let start_nanos = fault.from.saturating_sub(margin).as_nanos();
     let duration_nanos = (duration + 2 * margin).as_nanos();
-    let on_click = format!("go({start_nanos}, {duration_nanos})");
+    let on_click = format!("visit({start_nanos}, {duration_nanos})");
     let name = escape(&format!("{} of {}", fault.title, fault.target));
     _ = write!(out, r##"<tr><td><a href="#tools" onclick="{on_click}">{name}</a></td>"##);
 

@@ -25,20 +25,42 @@
     return line;
   };
 
+  /** Whether the diagram shows only the events of a trail. */
+  let isFiltering = false;
+
+  const markCurrent = number => cited.querySelectorAll("a").forEach((link, other) => link.setAttribute("aria-current", other === number));
+
+  const filterBy = trail => {
+    isFiltering = Boolean(trail?.events.length);
+    matching = isFiltering ? new Uint8Array(N) : null;
+    for (const i of trail?.events ?? []) matching[i] = 1;
+    $("wanted").value = "";
+    $("found").textContent = isFiltering ? `Only the ${trail.events.length} of ${N.toLocaleString("en")} events that concern the operation` : "";
+    choose();
+    drawMap();
+  };
+
   // The number after the last operation shows all events again.
   const open = number => {
     const trail = trails[number];
-    cited.querySelectorAll("a").forEach((link, other) => link.setAttribute("aria-current", other === number));
+    markCurrent(number);
     details.replaceChildren(...(trail?.events ?? []).map(eventItem));
-    matching = trail?.events.length ? new Uint8Array(N) : null;
-    for (const i of trail?.events ?? []) matching[i] = 1;
-    $("wanted").value = "";
-    $("found").textContent = matching ? "Only the events that concern the operation" : "";
-    choose();
-    drawMap();
+    filterBy(trail);
     if (trail) around(trail.time);
     pick(trail?.own ?? -1, false);
   };
+
+  // The list of the trail stays, so that the page does not move under the pointer.
+  addEventListener("leave", () => {
+    if (!isFiltering) return;
+    markCurrent(trails.length);
+    filterBy(null);
+    pick(-1, false);
+  });
+  $("wanted").addEventListener("input", () => {
+    isFiltering = false;
+    markCurrent(-1);
+  });
 
   const titles = [...trails.map(trail => `${clock(trail.time)}: ${trail.text}`), "Show all events"];
   cited.append(...titles.map((title, number) => item(title, () => open(number))));

@@ -122,14 +122,11 @@ async function match(wanted, tell) {
   const turn = ++search;
   wanted = wanted.trim().toLowerCase();
   if (!wanted) { matching = null; choose(); tell(1); return; }
-  const fits = new Uint8Array(N), hasDigits = /\d/.test(wanted);
+  const fits = new Uint8Array(N);
   const names = D.kinds.map(name => name.includes(wanted));
-  // Without digits it is a matter of the form.
-  const byForm = hasDigits ? null : D.forms.map(form => form.toLowerCase().includes(wanted));
   let pause = performance.now() + 12;
   for (let i = 0; i < N; i++) {
     if (names[kind[i]]) fits[i] = 1;
-    else if (byForm) { place = textAt[i]; fits[i] = byForm[next(texts)] ? 1 : 0; }
     else fits[i] = `${whoOf(i)} ${textOf(i)}`.toLowerCase().includes(wanted) ? 1 : 0;
     if ((i & 1023) === 0 && performance.now() > pause) {
       tell(i / N);

@@ -27,7 +27,10 @@ function go(newLeft, newSpan) {
 /** Moves at once, as the reader does. */
 const move = (newLeft, newSpan) => { cancelAnimationFrame(flight); look(newLeft, newSpan); };
 const zoom = (factor, px = gutter + (width - gutter) / 2) => { const time = timeAt(px); move(time - (time - left) * factor, span * factor); };
-const all = () => go(0, END * 1.02);
+// A page may have a filter that is about one moment. It ends when the reader asks for another moment.
+const leave = () => { $("turn").textContent = ""; dispatchEvent(new Event("leave")); };
+const visit = (newLeft, newSpan) => { leave(); go(newLeft, newSpan); };
+const all = () => visit(0, END * 1.02);
 
 /** A view of a time in which single events can be read. */
 function around(time) {
@@ -95,6 +98,7 @@ let visited = null;
 function jump(name, by) {
   const list = TURNS[name];
   if (!list.length) return;
+  leave();
   const middle = left + span / 2, isThere = visited !== null && visited >= left && visited <= left + span;
   const now = isThere ? visited : span >= END * .99 ? -1 : middle;
   let n = by > 0 ? first(list, now + .5) : first(list, now) - 1;
@@ -106,7 +110,7 @@ function jump(name, by) {
   let i = first(at, visited);
   while (i < N && at[i] === visited && (D.kinds[kind[i]] !== wanted || name === "election" && from[i] !== D.reigns[n][0])) i++;
   pick(i < N && at[i] === visited ? i : -1, false);
-  $("found").textContent = `${name[0].toUpperCase()}${name.slice(1)} ${n + 1} of ${list.length}`;
+  $("turn").textContent = `${name[0].toUpperCase()}${name.slice(1)} ${n + 1} of ${list.length}`;
 }
 function step(by) {
   let n = chosen < 0 ? first(times, left) - (by < 0 ? 1 : 0) : first(times, at[chosen]);
@@ -126,11 +130,11 @@ $("story").append(...D.story.map(([text, time]) => {
   if (!time) { item.textContent = text; return item; }
   const button = document.createElement("button"), [begin, end] = time;
   button.textContent = text;
-  button.onclick = () => { if (end > begin) go(begin - (end - begin) * .15, (end - begin) * 1.3); else around(begin); picture.scrollIntoView({ block: "nearest" }); };
+  button.onclick = () => { leave(); if (end > begin) go(begin - (end - begin) * .15, (end - begin) * 1.3); else around(begin); picture.scrollIntoView({ block: "nearest" }); };
   item.append(button);
   return item;
 }));
-if (!D.complete) $("found").textContent = "Only the events that --only chose";
+$("partial").hidden = D.complete;
 const swatch = (name, ink, toggles) => {
   const item = document.createElement("li"), colours = document.createElement("i");
   colours.style.background = `var(--${ink})`;

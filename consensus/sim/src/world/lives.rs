@@ -308,13 +308,8 @@ impl<S: Subject> World<S> {
         });
         self.recorder.note(now, Some(id), || TraceKind::Stands { role: format!("{role:?}"), term });
         if self.plan.liars.contains(&id) && self.node(id).life == 1 {
-            let kind = FaultKind::Byzantine;
             let lasts = FaultDuration::Until(Time(u64::MAX));
-            self.recorder.note(now, Some(id), || TraceKind::Injected {
-                kind,
-                lasts,
-                text: "lies".to_owned(),
-            });
+            self.record_fault(Some(id), FaultKind::Byzantine, lasts, || "lies".to_owned());
         }
         self.judge_state(id);
         self.let_dial(id);

@@ -101,9 +101,12 @@ impl<'a> Report<'a> {
         parts.join("\n")
     }
 
-    /// The operations that show the violation, in the order in which the reason numbers them.
+    /// The operations that the reason lists, in the order in which it numbers them.
     pub(crate) fn cited(&self) -> &[u32] {
-        self.violation.as_ref().map_or(&[], |violation| &violation.evidence.operations)
+        match &self.violation {
+            Some(violation) => &violation.evidence.operations,
+            None => reason::proving_order(self.checked),
+        }
     }
 
     /// The read that the reason blames, if there is one.

@@ -191,26 +191,34 @@ impl Violation {
     }
 }
 
-/// For a short history without a violation, the order of operations that proves its level.
-pub(super) fn valid_order(checked: &Checked<'_>, style: &Style) -> String {
+/// For a short history without a violation, the order of operations that proves its level. It is
+/// empty for any other history.
+pub(super) fn proving_order<'a>(checked: &'a Checked<'_>) -> &'a [u32] {
     let history = checked.history;
     if history.model != ModelKind::Register
         || !checked.history.has_model()
         || history.operations.len() > ORDER_SHOWN
     {
-        return String::new();
+        return &[];
     }
     for level in [Property::Linearizable, Property::Sequential] {
         if let Some(Verdict::Holds(witness)) = verdict(checked, level)
             && witness.order.len() > 1
         {
-            let order = numbered(history, &witness.order, None, style);
-            return format!(
-                "In this order of the operations, every read returns the latest write:\n{order}"
-            );
+            return &witness.order;
         }
     }
-    String::new()
+    &[]
+}
+
+/// The [`proving_order`] as text.
+pub(super) fn valid_order(checked: &Checked<'_>, style: &Style) -> String {
+    let order = proving_order(checked);
+    if order.is_empty() {
+        return String::new();
+    }
+    let order = numbered(checked.history, order, None, style);
+    format!("In this order of the operations, every read returns the latest write:\n{order}")
 }
 
 /// What a level demands.

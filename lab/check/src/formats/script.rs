@@ -84,6 +84,7 @@ impl Script {
 
     /// Multiplies the times of all events so far, when the input turns out to need a finer unit.
     pub(super) fn scale_times(&mut self, factor: i64) {
+        self.builder.history_mut().time_decimals = factor.ilog10();
         for time in self.events.iter_mut().filter_map(|event| event.time.as_mut()) {
             times::scale(time, factor);
         }

@@ -12,6 +12,8 @@
 
 mod render;
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value as Json, json};
 
 pub(crate) use render::{Bar, BarKind, Page, ShownOperations, render};
@@ -34,9 +36,10 @@ pub fn page(history: &History, report: &Report, budget: &Budget<'_>) -> String {
         evidences(report).flat_map(|evidence| evidence.operations.iter().copied()).collect();
     let shown = ShownOperations::new(history.operations.len(), &cited);
     let operations = shown.positions().map(|position| &history.operations[position as usize]);
+    let verdict = explain::in_brief(history, report);
     let page = Page {
         name: &report.name,
-        verdict: report.strongest().map_or("no level holds", |level| level.title_in(history.model)),
+        verdict: &verdict,
         model: report.model,
         total: report.operations,
         processes: names(&history.processes),
@@ -51,7 +54,10 @@ pub fn page(history: &History, report: &Report, budget: &Budget<'_>) -> String {
     let warnings: Vec<String> = report
         .warnings
         .iter()
-        .map(|warning| format!("{} ({} times)", warning.message, warning.count))
+        .map(|warning| match warning.count {
+            0 | 1 => warning.message.clone(),
+            count => format!("{} ({count} times)", warning.message),
+        })
         .collect();
     // `Page` has the fields that this page shares with the page of a custom model. These are the
     // rest.
@@ -59,10 +65,49 @@ pub fn page(history: &History, report: &Report, budget: &Budget<'_>) -> String {
         "format": report.format,
         // Without a shared clock, the script draws the operations in the order of the file.
         "shared": history.clock == Clock::Shared,
+        "decimals": history.time_decimals,
+        "source": sources(history, &shown),
         "warnings": warnings,
         "staleness": report.staleness.as_ref().map(staleness_json),
     });
     render(&page, data)
+}
+
+/// For each bar that is a read, the place of the write whose value it has returned. The page draws an
+/// arrow from there. A read has no source if several writes, or the initial value, could explain it.
+fn sources(history: &History, shown: &ShownOperations) -> Vec<Option<u32>> {
+    // Other calls, such as appends, produce values that no write names.
+    let is_plain = |operation: &Operation| {
+        matches!(operation.call, Call::Read | Call::Write(_) | Call::Cas { .. } | Call::Delete)
+    };
+    if !history.operations.iter().all(is_plain) {
+        return Vec::new();
+    }
+    let mut writes: BTreeMap<(u32, u32), Vec<u32>> = BTreeMap::new();
+    for (position, operation) in (0..).zip(&history.operations) {
+        if let Some(value) = operation.value_written() {
+            writes.entry((operation.key.0, value.0)).or_default().push(position);
+        }
+    }
+    let source = |position: u32| {
+        let read = &history.operations[position as usize];
+        let value = read.value_read().filter(|value| *value != history.initial)?;
+        let begins_after_read = |write: u32| {
+            let write = &history.operations[write as usize];
+            let has_same_clock = history.clock == Clock::Shared || write.process == read.process;
+            has_same_clock && read.precedes(write)
+        };
+        // Writes are sorted by invocation, so the first two show whether there is a choice.
+        let write = match writes.get(&(read.key.0, value.0))?[..] {
+            [only] => only,
+            [first, second, ..] if history.clock == Clock::Shared && begins_after_read(second) => {
+                first
+            }
+            _ => return None,
+        };
+        if begins_after_read(write) { None } else { shown.places(&[write]).pop() }
+    };
+    shown.positions().map(source).collect()
 }
 
 /// The text of every entry of a table, in the order of their numbers.

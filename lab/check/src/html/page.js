@@ -2,7 +2,7 @@
 // The page's script: three views of one history on a canvas. No library, nothing loaded.
 const D = JSON.parse(document.getElementById("data").textContent);
 const $ = id => document.getElementById(id);
-const N = D.process.length, GUTTER = 96, AXIS = 26, TOP = 16;
+const N = D.process.length, GUTTER = innerWidth < 600 ? 72 : 96, AXIS = 26, TOP = 16;
 const plot = $("plot"), map = $("map"), pen = plot.getContext("2d"), mapPen = map.getContext("2d");
 const KINDS = ["read", "write", "compare-and-set", "other"], FILLS = ["read", "write", "both", "other"];
 let color = {};
@@ -34,6 +34,11 @@ function room(text, x, y, h, spots) {
 const endOf = i => D.took[i] < 0 ? lastEnd * 1.02 : D.start[i] + D.took[i];
 const escapeText = t => t.replace(/[&<>"]/g, c => "&#" + c.charCodeAt(0) + ";");
 const number = v => (v || 0).toLocaleString("en", { maximumFractionDigits: 2 });
+const counted = (n, one, many = one + "s") => `${number(n)} ${n === 1 ? one : many}`;
+// The bars' times count from the first call, in whole ticks. The reader gets the times of the file.
+const ORIGIN = BigInt(D.origin), DECIMALS = D.decimals || 0;
+const inFileUnit = ticks => new Intl.NumberFormat("en", { maximumFractionDigits: DECIMALS }).format(`${ticks}e-${DECIMALS}`);
+const fileTime = x => inFileUnit(ORIGIN + BigInt(x));
 
 // A layout gives every operation that a view shows a row and two x; rows hold them by x, for fast look-up.
 function makeLayout(ops, from, to, names) {
@@ -113,8 +118,8 @@ function select(f) {
   if (f) {
     const head = f.verdict === "holds" ? `This history is ${f.title}.` : f.verdict === "unknown" ? `Whether it is ${f.title} is unknown: ${f.headline}` : `Not ${f.title}: ${f.headline}.`;
     box.innerHTML = `<h2>${escapeText(head)}</h2>`;
-    let html = `<p>found by ${escapeText(f.algorithm)}${f.reason && f.reason !== f.headline ? " · " + escapeText(f.reason) : ""}</p>`;
-    if (steps.length) html = `<details><summary>${offending.size} of ${number(D.total)} operations, ${steps.length} steps</summary><ol>` +
+    let html = `<p>${/^implied by/.test(f.algorithm) || !f.algorithm ? "" : f.verdict === "unknown" ? "tried: " : "found by "}${escapeText(f.algorithm)}${f.reason && f.reason !== f.headline ? " · " + escapeText(f.reason) : ""}</p>`;
+    if (steps.length) html = `<details${steps.length <= 6 ? " open" : ""}><summary>${offending.size} of ${counted(D.total, "operation")}, ${counted(steps.length, "step")}</summary><ol>` +
       steps.map(s => `<li><b>${escapeText(s[2])}</b> ${escapeText(s[3])}</li>`).join("") + "</ol></details>" + html;
     why.innerHTML = html;
   }
@@ -301,14 +306,9 @@ function paintPath(h) {
   for (let n = from; n + 1 < to; n++) { const p = placeOf(order[n], h), q = placeOf(order[n + 1], h); pen.moveTo(p.b, p.y + p.bar / 2); pen.lineTo(q.a, q.y + q.bar / 2); }
   pen.stroke(); pen.globalAlpha = 1;
 }
-let writers = null;
-// What a write and its reads have in common.
-const sourceOf = i => textOf(i).replace(":=", "=").replace(/^(wrote|read) /, "");
 function paintSource(i, h) {
-  if (kindOf(i) !== 0) return;
-  if (!writers) { writers = new Map(); for (let j = 0; j < N; j++) if (kindOf(j) === 1) writers.set(sourceOf(j), j); }
-  const j = writers.get(sourceOf(i));
-  if (j === undefined || !layout.has(j)) return;
+  const j = D.source?.[i] ?? -1;
+  if (j < 0 || !layout.has(j)) return;
   const p = placeOf(j, h), q = placeOf(i, h);
   outline(j, h, color.ink, 1.5);
   arrow((p.a + p.b) / 2, p.y + p.bar / 2, (q.a + q.b) / 2, q.y + q.bar / 2, color.ink, [2, 3], 0);
@@ -317,15 +317,17 @@ function axis() {
   pen.fillStyle = color.card; pen.fillRect(0, 0, width, AXIS);
   pen.strokeStyle = color.line; pen.lineWidth = 1; pen.beginPath(); pen.moveTo(0, AXIS - .5); pen.lineTo(width, AXIS - .5); pen.stroke();
   pen.font = "11.5px system-ui, sans-serif"; pen.fillStyle = color.muted; pen.textBaseline = "middle"; pen.textAlign = "left";
-  pen.fillText(view === "order" ? "place in order" : view === "example" ? "order of events" : D.shared ? "time" : "order in file", 14, AXIS / 2);
+  pen.fillText(view === "order" ? "place in order" : view === "example" ? "order of events" : D.shared ? "time" : "order in file", GUTTER < 96 ? 4 : 14, AXIS / 2);
   if (view === "example") return;
-  const rough = (x1 - x0) / Math.max(2, (width - GUTTER) / 120), power = 10 ** Math.floor(Math.log10(rough));
-  const step = [1, 2, 5, 10].map(m => m * power).find(s => s >= rough);
+  const isTime = view === "time" && D.shared, label = isTime ? fileTime : number;
+  const apart = Math.max(120, pen.measureText(label(Math.ceil(x1)) + "0".repeat(isTime ? DECIMALS : 0)).width + 24);
+  const rough = Math.max(1, (x1 - x0) / Math.max(1, (width - GUTTER) / apart)), power = 10 ** Math.floor(Math.log10(rough));
+  const step = [1, 2, 5, 10].map(m => m * power).find(s => s >= rough), offset = isTime ? Number(ORIGIN % BigInt(step)) : 0;
   pen.textAlign = "center";
-  for (let x = Math.ceil(x0 / step) * step; x <= x1; x += step) {
-    const px = toPixel(x);
-    if (px < GUTTER + 8 || (x < 0 && view !== "time")) continue;
-    pen.fillText(number(Math.abs(x) < step / 1e6 ? 0 : x), px, AXIS / 2);
+  for (let n = Math.ceil((x0 + offset) / step), x; (x = n * step - offset) <= x1; n++) {
+    const px = toPixel(x), half = pen.measureText(label(x)).width / 2;
+    if (px < GUTTER + 8 || (x < 0 && !isTime)) continue;
+    pen.fillText(label(x), Math.max(GUTTER + half, Math.min(px, width - half - 2)), AXIS / 2);
     pen.globalAlpha = .6; pen.beginPath(); pen.moveTo(px, AXIS); pen.lineTo(px, height); pen.stroke(); pen.globalAlpha = 1;
   }
 }
@@ -338,7 +340,7 @@ function gutter(h) {
     const y = rowTop(r) + h / 2;
     if (y < AXIS - h || y > height + h) return;
     pen.font = `${Math.min(13, h * .62)}px system-ui, sans-serif`;
-    let name = /^\d+$/.test(row.name) ? "process " + row.name : row.name;
+    let name = /^\d+$/.test(row.name) ? (GUTTER < 96 ? "p" : "process ") + row.name : row.name;
     while (name.length > 3 && pen.measureText(name).width > GUTTER - 16) name = name.slice(0, -2) + "…";
     pen.fillText(name, GUTTER - 10, y);
   });
@@ -374,11 +376,14 @@ function zoom(factor, px = (width + GUTTER) / 2) {
 }
 function centre(from, to) { const pad = Math.max((to - from) * .25, (layout.high - layout.low) * 2e-5, 3); x0 = from - pad; x1 = to + pad; draw(); }
 function goTo(ops) {
-  const shown = ops.filter(i => layout.has(i));
-  if (!shown.length) return;
-  centre(Math.min(...shown.map(layout.from)), Math.max(...shown.map(i => Math.min(layout.to(i), layout.from(i) + (lastEnd - layout.low) * .05 + 1e3))));
-  const r = layout.rowOf.get(D.process[shown[0]]);
-  scroll = Math.max(0, r * rowHeight() - height / 2);
+  if (!ops.length) return;
+  if (view !== "time") show("time");
+  // Their processes move to the top, because rows that are far apart do not fit the picture.
+  const isCited = row => ops.some(i => D.process[row.ops[0]] === D.process[i]);
+  layout.rows.sort((a, b) => isCited(b) - isCited(a)).forEach((row, r) => layout.rowOf.set(D.process[row.ops[0]], r));
+  centre(Math.min(...ops.map(layout.from)), Math.max(...ops.map(i => D.took[i] < 0 ? layout.from(i) : layout.to(i))));
+  scroll = 0;
+  plot.scrollIntoView({ block: "nearest" });
 }
 function search(text) {
   const wanted = text.trim().toLowerCase();
@@ -420,12 +425,12 @@ function tip(event) {
   t.hidden = i < 0;
   if (i < 0) return;
   const order = orderOf(), place = order && order.length <= 20000 ? order.indexOf(i) : -1;
-  const times = D.shared ? `<br><span>called</span> ${number(D.start[i])} <span>answered</span> ${D.took[i] < 0 ? "never" : number(D.start[i] + D.took[i])}` : "";
+  const times = D.shared ? `<br><span>called</span> ${fileTime(D.start[i])} <span>answered</span> ${D.took[i] < 0 ? "never" : fileTime(D.start[i] + D.took[i])}` : "";
   t.innerHTML = `<b class="long">${escapeText(textOf(i))}</b> <span>${KINDS[kindOf(i)]}${failed(i) ? ", failed" : unknown(i) ? ", outcome unknown" : ""}</span><br>` +
     `<span>process</span> ${escapeText(D.processes[D.process[i]])} <span>id</span> ${D.id[i]}${times}` +
     (D.state && D.state[i] !== null ? `<br><span>state after it</span> ${escapeText(D.texts[D.state[i]])}` : "") +
     (place >= 0 ? `<br><span>place in the order found</span> ${number(place)}` : "") + (offending.has(i) ? "<br><span>part of the counter-example</span>" : "");
-  const left = Math.min(px + 14, width - t.offsetWidth - 8), topY = py + 18 + t.offsetHeight > height ? py - t.offsetHeight - 12 : py + 18;
+  const left = Math.max(4, Math.min(px + 14, width - t.offsetWidth - 8)), topY = py + 18 + t.offsetHeight > height ? py - t.offsetHeight - 12 : py + 18;
   t.style.left = left + "px"; t.style.top = topY + "px";
 }
 let grip = null;
@@ -435,8 +440,9 @@ plot.addEventListener("pointermove", e => {
   const dx = (e.clientX - grip.x) / (width - GUTTER) * (grip.x1 - grip.x0);
   x0 = grip.x0 - dx; x1 = grip.x1 - dx; scroll = grip.scroll - (e.clientY - grip.y); $("tip").hidden = true; draw();
 });
-plot.addEventListener("pointerup", () => { grip = null; plot.classList.remove("pulling"); });
-plot.addEventListener("pointerleave", () => { hover = -1; $("tip").hidden = true; draw(); });
+// A finger cannot hover, so its tap shows the operation.
+plot.addEventListener("pointerup", e => { if (grip && Math.hypot(e.clientX - grip.x, e.clientY - grip.y) < 8) tip(e); grip = null; plot.classList.remove("pulling"); });
+plot.addEventListener("pointerleave", e => { if (e.pointerType === "touch") return; hover = -1; $("tip").hidden = true; draw(); });
 plot.addEventListener("wheel", e => {
   e.preventDefault();
   if (e.shiftKey || Math.abs(e.deltaX) > Math.abs(e.deltaY)) { const d = (e.deltaX || e.deltaY) / (width - GUTTER) * (x1 - x0); x0 += d; x1 += d; draw(); }
@@ -466,14 +472,14 @@ addEventListener("keydown", e => {
   };
   if (keys[e.key] && !e.ctrlKey && !e.metaKey) { e.preventDefault(); keys[e.key](); }
 });
-addEventListener("resize", draw);
+new ResizeObserver(draw).observe(plot);
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => { readColors(); draw(); });
 
 // ---- start ----
 readColors();
 $("name").textContent = D.name;
-$("facts").textContent = [`${number(D.total)} operations` + (N < D.total ? ` (${number(N)} shown)` : ""), `${number(timeLayout.rows.length)} processes`, `${number(D.keys.length)} ${D.keys.length === 1 ? "key" : "keys"}`, D.model, D.format].filter(Boolean)
-  .concat(D.staleness && D.staleness.stale ? [`${number(D.staleness.stale)} stale reads, the oldest by ${number(D.staleness.oldest)}`] : []).concat(D.warnings).join(" · ");
+$("facts").textContent = [counted(D.total, "operation") + (N < D.total ? ` (${number(N)} shown)` : ""), counted(timeLayout.rows.length, "process", "processes"), counted(D.keys.length, "key"), D.model, D.format].filter(Boolean)
+  .concat(D.staleness && D.staleness.stale ? [`${counted(D.staleness.stale, "stale read")}, ${D.staleness.stale === 1 ? "late" : "the oldest"} by ${inFileUnit(D.staleness.oldest)}`] : []).concat(D.warnings).join(" · ");
 const strongest = D.findings.find(f => f.verdict === "holds");
 $("levels").innerHTML = D.findings.map(f => `<button class="${f.verdict}${f === strongest ? " strongest" : ""}" data-level="${f.level}" title="${f.verdict}">${escapeText(f.title)}</button>`).join("");
 const used = new Set(); for (let i = 0; i < N; i++) used.add(kindOf(i));

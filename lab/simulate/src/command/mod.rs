@@ -306,9 +306,10 @@ fn record(
     let outcome = simulator.run(options.run.seed, wishes, Recorder::recording())?;
     progress::clear();
     let filter = filter(&options.only);
-    let extension = path.extension().and_then(|extension| extension.to_str());
-    let content = match extension {
-        Some("html") => {
+    let extension = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
+    let is_page = matches!(extension.as_str(), "html" | "htm");
+    let content = match extension.as_str() {
+        _ if is_page => {
             let command = synod_sim::report::command(simulator.name(), options.run.seed, wishes);
             let run = diagram::RecordedRun {
                 protocol: simulator.name(),
@@ -319,18 +320,14 @@ fn record(
             };
             diagram::page_with_phrases(&run, &filter, store_words::PHRASES)
         }
-        Some("shiviz") => trace::shiviz(&outcome.happenings, &filter),
+        "shiviz" => trace::shiviz(&outcome.happenings, &filter),
         _ => trace::text(&outcome.happenings, &filter),
     };
     if path == Path::new("-") {
         print!("{content}");
         return Ok(());
     }
-    let kind = if extension == Some("html") {
-        synod_output::Kind::Page
-    } else {
-        synod_output::Kind::Trace
-    };
+    let kind = if is_page { synod_output::Kind::Page } else { synod_output::Kind::Trace };
     synod_output::write(path, kind, content)
         .map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?;
     eprintln!("{} events written to {}", outcome.happenings.len(), path.display());

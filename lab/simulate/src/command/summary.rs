@@ -60,16 +60,25 @@ pub(super) fn members(
 pub(super) fn figures(report: &Report) -> String {
     let count = |name: &str| report.counts.get(name).copied().unwrap_or_default();
     let seeds = report.seeds.len();
-    // The page of a run does not mark these as faults, so its count is lower.
-    let corrupted = match report.faults.get(FaultKind::Corrupt.name()) {
-        Some(&packets) => format!(", including {}", counted(packets, "corrupted packet")),
-        None => String::new(),
-    };
+    // These two hit single packets and connections, by the hundred. The page of a run does not list
+    // them among its faults, so they are counted apart here too.
+    let mut faults: u64 = report.faults.values().sum();
+    let mut besides = String::new();
+    for (kind, noun) in [
+        (FaultKind::Corrupt, "corrupted packet"),
+        (FaultKind::MissingHint, "unnoticed disconnection"),
+    ] {
+        if let Some(&count) = report.faults.get(kind.name()) {
+            faults -= count;
+            besides += if besides.is_empty() { ", plus " } else { " and " };
+            besides += &counted(count, noun);
+        }
+    }
     let mut text = paragraph(&format!(
-        "The simulator ran {} of {} and injected {}{corrupted}.",
+        "The simulator ran {} of {} and injected {}{besides}.",
         counted(seeds as u64, "cluster"),
         report.protocol,
-        counted(report.faults.values().sum(), "fault"),
+        counted(faults, "fault"),
     ));
     text += &paragraph(&format!(
         "Clients sent {} and got an answer to {}.",
