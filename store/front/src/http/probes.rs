@@ -7,8 +7,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 
 use super::Scope;
+use super::dashboard::{self, DASHBOARD, DASHBOARD_POLICY};
 use crate::backend::Backend;
 use crate::body::Body;
+use crate::call::metadata::Metadata;
 use crate::service::Service;
 use crate::service::probe::{Check, Freshness, STARTING};
 
@@ -25,7 +27,9 @@ pub(super) async fn serve(
         _ => (path, None),
     };
     match page {
-        "health" | "livez" | "readyz" | "metrics" | "version" | "dashboard" => {}
+        "health" | "livez" | "readyz" | "metrics" | "version" | "dashboard"
+        | "dashboard/cluster" => {}
+        "dashboard/clients" if scope.has_gateway() => {}
         // This page shows the command line, and the metrics port is usually open to a whole
         // network, without TLS.
         "debug/vars" if scope != Scope::Metrics => {}
@@ -58,8 +62,9 @@ pub(super) async fn serve(
         "metrics" => metrics(service).await,
         "dashboard" => match &service.options().interceptor {
             Some(demo) => redirect(demo.dashboard_url()),
-            None => dashboard(),
+            None => dashboard_page(),
         },
+        "dashboard/cluster" | "dashboard/clients" => dashboard_data(service, scope, request).await,
         "chain" => chain(service.backend(), query).await,
         _ => json(StatusCode::OK, service.variables()),
     })
@@ -89,14 +94,26 @@ async fn metrics(service: &Service) -> Response<Body> {
     response
 }
 
-/// The page that shows the cluster live. It reads the metrics and positions of all members itself.
-pub const DASHBOARD: &str = include_str!("dashboard.html");
+/// `/dashboard/cluster` and `/dashboard/clients`.
+async fn dashboard_data(service: &Service, scope: Scope, request: &Request<()>) -> Response<Body> {
+    // Of all headers of a call, only the token counts here.
+    let credentials = Metadata::read(request.headers()).unwrap_or_default().credentials;
+    let mut metadata = Metadata::default();
+    metadata.credentials = credentials;
+    if request.uri().path().ends_with("/clients") {
+        return json(StatusCode::OK, dashboard::clients(service, &metadata).await);
+    }
+    let direct: Vec<String> = values(request.uri().query().unwrap_or_default(), "direct").collect();
+    match dashboard::cluster(service, scope, &metadata, &direct).await {
+        Some(cluster) => json(StatusCode::OK, cluster),
+        None => {
+            let message = "this is a proxy; open the dashboard of a member";
+            json(StatusCode::NOT_FOUND, serde_json::json!({ "message": message }))
+        }
+    }
+}
 
-/// The content security policy of [`DASHBOARD`].
-pub const DASHBOARD_POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; \
-    connect-src http: https:; frame-ancestors 'none'; base-uri 'none'; form-action 'none'";
-
-fn dashboard() -> Response<Body> {
+fn dashboard_page() -> Response<Body> {
     let mut response = text(StatusCode::OK, DASHBOARD);
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
