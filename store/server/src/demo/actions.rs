@@ -10,7 +10,9 @@ use synod_ctl::demo_link::PROXY_NAME;
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::catch_up::{self, Goal};
+use super::chains::{self, BlockTree};
 use super::cluster::Cluster;
+use super::experiment::Experiment;
 use super::faults::{Condition, WITNESS, name, names};
 use super::history::shown;
 use super::lies::FORGED;
@@ -33,6 +35,9 @@ const NEEDS_LOGIN: &str =
 /// A running demo.
 pub(super) struct Demo {
     pub(super) cluster: Cluster,
+    pub(super) experiment: Experiment,
+    /// Under proof of work: the blocks that the members have had.
+    pub(super) blocks: Mutex<BlockTree>,
     /// `None` in a build without the consistency checker.
     pub(super) checker: Option<Checker>,
     /// Held during an action, so that actions from several terminals do not interleave.
@@ -55,8 +60,8 @@ fn parse_delay(typed: &str) -> Result<Duration> {
 }
 
 impl Demo {
-    pub(super) fn new(cluster: Cluster, checker: Option<Checker>) -> Demo {
-        Demo { cluster, checker, acting: Mutex::new(()) }
+    pub(super) fn new(cluster: Cluster, experiment: Experiment, checker: Option<Checker>) -> Demo {
+        Demo { cluster, experiment, blocks: Mutex::default(), checker, acting: Mutex::new(()) }
     }
 
     /// Makes actions wait until the guard is dropped.
@@ -361,6 +366,8 @@ impl Demo {
         // off, because it would abandon that branch before the demo has seen those writes.
         if self.cluster.has_chain() {
             self.start_stopped(members).await;
+            // The dashboard may be opened only after one branch has been abandoned.
+            chains::observe(&self.cluster, &self.blocks).await;
         }
         let running = self.cluster.current_faults().select(|member| !member.is_stopped);
         let before = Goal::of(&self.cluster, &running).await;
@@ -410,6 +417,7 @@ impl Demo {
 
     async fn reset(&self) -> Result<Reply> {
         self.cluster.erase().await?;
+        *self.blocks.lock().await = BlockTree::default();
         self.start_cluster().await?;
         let mut reply = Reply::default();
         reply.say("The cluster is new: it has no data, no faults and no recorded calls.");

@@ -147,6 +147,6 @@ async fn probe(
 }
 
 /// The newest blocks of a member's best chain.
-async fn chain(cluster: &Cluster, member: usize) -> Option<ChainPage> {
+pub(super) async fn chain(cluster: &Cluster, member: usize) -> Option<ChainPage> {
     ChainPage::from_json(&cluster.page(member, &format!("/chain?height={}", u64::MAX)).await?)
 }

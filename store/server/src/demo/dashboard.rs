@@ -27,7 +27,7 @@ use super::faults::{WITNESS, name};
 use super::messages::Reply;
 use super::ports::url;
 use super::relay::ACCEPT_PAUSE;
-use super::{holdings, report, visitor};
+use super::{chains, holdings, report, visitor};
 
 /// The place in the members' page for the demo's panel.
 const PANEL_MARK: &str = "<!-- The demo inserts its faults here. -->";
@@ -74,8 +74,10 @@ async fn answer(demo: Arc<Demo>, request: Request<Incoming>) -> Response<Full<By
         (&Method::GET, "/" | "/dashboard") => {
             respond(StatusCode::OK, "text/html; charset=utf-8", page(&demo.cluster))
         }
-        (&Method::GET, "/state") => {
-            respond(StatusCode::OK, JSON, state(&demo.cluster).await.to_string())
+        (&Method::GET, "/state") => respond(StatusCode::OK, JSON, state(&demo).await.to_string()),
+        (&Method::GET, "/chains") if demo.cluster.has_chain() => {
+            chains::observe(&demo.cluster, &demo.blocks).await;
+            respond(StatusCode::OK, JSON, demo.blocks.lock().await.view().to_string())
         }
         (&Method::GET, "/data") => {
             respond(StatusCode::OK, JSON, holdings::of(&demo.cluster).await.to_string())
@@ -138,13 +140,18 @@ async fn perform<T: DeserializeOwned + 'static>(
 
 /// Builds the page: a member's dashboard, with the demo's panel inserted.
 fn page(cluster: &Cluster) -> String {
-    let panel = format!(
-        "{}<script>\ndocument.body.dataset.home = \"{}\";\n{}{}{}</script>",
-        include_str!("panel.html"),
-        home_url(cluster),
+    let scripts = concat!(
         include_str!("data.js"),
         include_str!("timeline.js"),
+        include_str!("chains.js"),
+        include_str!("hint.js"),
+        include_str!("replies.js"),
         include_str!("panel.js")
+    );
+    let panel = format!(
+        "{}<script>\ndocument.body.dataset.home = \"{}\";\n{scripts}</script>",
+        include_str!("panel.html"),
+        home_url(cluster),
     );
     DASHBOARD.replace(PANEL_MARK, &panel)
 }
@@ -158,7 +165,8 @@ fn home_url(cluster: &Cluster) -> String {
 }
 
 /// The members' roles and faults, as `panel.js` draws them.
-async fn state(cluster: &Cluster) -> Value {
+async fn state(demo: &Demo) -> Value {
+    let cluster = &demo.cluster;
     let leader = cluster.leader().await;
     let faults = cluster.current_faults();
     let members = faults.members.iter().enumerate().map(|(member, condition)| {
@@ -184,13 +192,15 @@ async fn state(cluster: &Cluster) -> Value {
             "isStopped": witness.is_stopped,
         })
     });
-    let strongest_level =
-        Level::ALL.into_iter().find(|level| cluster.contract.check(Call::Read, *level).is_ok());
+    let levels =
+        Level::ALL.into_iter().filter(|level| cluster.contract.check(Call::Read, *level).is_ok());
     json!({
         "home": home_url(cluster),
         "witness": witness,
         "mayLie": cluster.has_proxy(),
-        "strongestLevel": strongest_level.map(Level::name),
+        "hasChain": cluster.has_chain(),
+        "levels": Value::from_iter(levels.map(Level::name)),
+        "experiment": demo.experiment,
         "members": Value::from_iter(members),
     })
 }

@@ -47,9 +47,11 @@ const demoData = (() => {
     return { call: kind, member, key: fields.key.value, value: fields.value.value, level: fields.level.value };
   };
 
-  /** Selects a level, unless one is selected already. */
-  const suggestLevel = (level) => {
-    find("demo-form").elements.level.value ||= level;
+  /** Shows only the levels that the protocol gives, strongest first, and selects one if none of them is selected. */
+  const offerLevels = (levels) => {
+    const choices = find("demo-form").elements.level;
+    for (const choice of choices) choice.parentElement.hidden = !levels.includes(choice.value);
+    if (!levels.includes(choices.value)) choices.value = levels[0];
   };
 
   for (const button of document.querySelectorAll("#demo-form [data-value]")) {
@@ -59,5 +61,5 @@ const demoData = (() => {
   }
   find("demo-form").addEventListener("submit", (event) => event.preventDefault());
 
-  return { draw, refresh, callAt, suggestLevel };
+  return { draw, refresh, callAt, offerLevels };
 })();

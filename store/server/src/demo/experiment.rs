@@ -1,5 +1,5 @@
-//! The experiment that the greeting suggests: one for each protocol, which shows what distinguishes
-//! that protocol. A demo without `--protocol` suggests the README's experiment instead.
+//! The experiment that the greeting and the dashboard suggest: one for each protocol, which shows
+//! what distinguishes that protocol. A demo without `--protocol` suggests the README's experiment.
 //!
 //! Each experiment first writes every key that it reads, and ends with all faults healed. So it
 //! gives the same result when it is repeated, and with the data of an earlier run.
@@ -13,10 +13,11 @@ use super::options::Options;
 use super::report::write_flags;
 
 /// An experiment on a running demo.
+#[derive(serde::Serialize)]
 pub(super) struct Experiment {
     /// What the user will see, and why, in lines that fit a terminal.
     pub(super) about: String,
-    /// The commands, as arguments for `synod`.
+    /// The commands, as arguments for `synod`. `hint.js` rewords them as clicks.
     pub(super) steps: Vec<String>,
 }
 

@@ -9,14 +9,13 @@ use super::actions::Demo;
 use super::cluster::Cluster;
 use super::experiment::Experiment;
 use super::faults::name;
-use super::options::Options;
 use super::ports::{USUAL_CLIENT_PORT, url};
 use super::remote::program;
 
 /// The greeting of a running demo.
 pub(super) struct Greeting<'a> {
     cluster: &'a Cluster,
-    experiment: Experiment,
+    experiment: &'a Experiment,
     /// Whether this build has the commands `tour` and `play`.
     has_laboratory: bool,
     /// A description of the program that occupies the usual client port, if this demo wanted that
@@ -25,7 +24,7 @@ pub(super) struct Greeting<'a> {
 }
 
 impl<'a> Greeting<'a> {
-    pub(super) async fn new(demo: &'a Demo, options: &Options) -> Greeting<'a> {
+    pub(super) async fn new(demo: &'a Demo) -> Greeting<'a> {
         let cluster = &demo.cluster;
         let mut usual_port_owner = None;
         if cluster.ports.is_usual_port_taken {
@@ -34,7 +33,7 @@ impl<'a> Greeting<'a> {
                 None => "another program, such as etcd".to_owned(),
             });
         }
-        let experiment = Experiment::of(cluster, options);
+        let experiment = &demo.experiment;
         Greeting { cluster, experiment, has_laboratory: demo.checker.is_some(), usual_port_owner }
     }
 }

@@ -16,8 +16,8 @@
 //! | `actions`, `report` | what `synod demo cut` and the others do and say |
 //! | `catch_up`, `erase` | waits until the members have all writes; deletes their data |
 //! | `messages`, `remote`, `control`, `dashboard` | how an action gets from another terminal, or from a browser, to the demo |
-//! | `holdings`, `visitor` | the members' data on the dashboard, and the reads and writes of its user |
-//! | `greeting`, `experiment` | what the demo prints when it is ready |
+//! | `holdings`, `chains`, `visitor` | the members' data and blocks on the dashboard, and the reads and writes of its user |
+//! | `greeting`, `experiment` | what the demo prints when it is ready, and the dashboard's hint |
 
 #![expect(
     clippy::disallowed_methods,
@@ -26,6 +26,7 @@
 
 mod actions;
 mod catch_up;
+mod chains;
 mod cluster;
 mod control;
 mod dashboard;
@@ -62,6 +63,7 @@ use tokio::task::LocalSet;
 
 use self::actions::Demo;
 use self::cluster::Cluster;
+use self::experiment::Experiment;
 use self::greeting::Greeting;
 use self::messages::Action;
 pub use self::options::Options;
@@ -108,7 +110,8 @@ async fn serve(options: &Options, checker: Option<Checker>) -> Result<()> {
     }
     let ports = Ports::choose(&directory, count, options.any_ports)?;
     let cluster = Cluster::new(options, protocol, &directory, ports)?;
-    let demo = Arc::new(Demo::new(cluster, checker));
+    let experiment = Experiment::of(&cluster, options);
+    let demo = Arc::new(Demo::new(cluster, experiment, checker));
     relay::start(&demo.cluster.ports, &demo.cluster.faults).await?;
     control::start(&demo)?;
     dashboard::start(&demo).await?;
@@ -136,7 +139,7 @@ async fn open(demo: &Demo, options: &Options) -> Result<()> {
     if let Some(warning) = crate::BUILD_WARNING {
         println!("Note: {warning}.\n");
     }
-    println!("{}", Greeting::new(demo, options).await);
+    println!("{}", Greeting::new(demo).await);
     if options.lose {
         tokio::time::sleep(LOST_AFTER).await;
         let last = faults::name(demo.cluster.ports.clients.len() - 1);

@@ -1,6 +1,6 @@
-// The demo's part of the dashboard: draws the members and their links, and sends the faults and calls that the user clicks.
+// The demo's part of the dashboard: draws the members, their links and their buttons.
 // The block keeps these names apart from those of the page's own script.
-/* global demoData, demoTimeline */
+/* global demoData, demoChains, demoHint, demoReplies, drawCluster */
 {
   const REFRESH_MS = 500;
   const find = (id) => document.getElementById(id);
@@ -57,32 +57,18 @@
     find("demo-picture").replaceChildren(...links, ...circles);
   };
 
-  /** The number of the latest request. A slow reply to an earlier request must not replace the reply to it. */
-  let latestRequest = 0;
-
-  const perform = async (action) => {
-    const request = ++latestRequest;
-    const reply = find("demo-reply");
-    reply.textContent = "Waiting for the members …";
-    reply.className = "";
-    try {
-      const response = await fetch(action.call ? "/call" : "/action", { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(action) });
-      const { lines, message, timeline = [] } = await response.json();
-      if (request !== latestRequest) return;
-      reply.textContent = message ?? lines.join("\n");
-      reply.className = message ? "refused" : "";
-      demoTimeline.show(lines?.[0], timeline);
-    } catch {
-      reply.textContent = "The demo does not answer. Start `synod demo` again, and reload this page.";
-    }
-  };
+  const callTitle = ({ call, key, value, level, member }) => (call === "write" ? `Write ${key} = ${value} at ${member}` : `Read ${key} at ${member}, as ${level}`);
 
   const button = (label, member, action, isPossible) => {
     const element = document.createElement("button");
     element.textContent = label;
     element.disabled = !isPossible;
     element.setAttribute("aria-label", `${label} ${member.name}`);
-    element.addEventListener("click", () => perform(typeof action === "string" ? demoData.callAt(action, member.name) : action));
+    element.addEventListener("click", () => {
+      if (typeof action !== "string") return demoReplies.perform(`${label} ${member.name}`, action);
+      const call = demoData.callAt(action, member.name);
+      return demoReplies.perform(callTitle(call), call);
+    });
     return element;
   };
 
@@ -113,7 +99,7 @@
     const faults = buttonRow(
       "faults",
       button("Cut", member, { action: "cut", members }, !member.isCut),
-      button("Delay", member, { action: "delay", member: member.name, duration: "1s" }, member.delayMs === 0),
+      button("Delay", member, { action: "delay", member: member.name, duration: demoHint.delay() }, member.delayMs === 0),
       member.isStopped ? button("Start", member, { action: "start", members }, true) : button("Stop", member, { action: "stop", members }, true),
     );
     if (mayLie) faults.append(button("Lie", member, { action: "lie", members }, !member.isLying));
@@ -122,36 +108,60 @@
     return card;
   };
 
+  /** Replaces the cards. The keyboard's focus stays on the button in the same place, or else in the same row. */
+  const drawCards = (cards) => {
+    const buttons = () => [...find("demo-members").querySelectorAll("button")];
+    const place = buttons().indexOf(document.activeElement);
+    find("demo-members").replaceChildren(...cards);
+    const same = buttons()[place];
+    const successor = same?.disabled ? same.parentElement.querySelector("button:enabled:last-child") ?? same.closest("li").querySelector(".faults :enabled") : same;
+    successor?.focus({ preventScroll: true });
+  };
+
+  /** Shows whether the demo runs. Its members are in its process, so they end with it. */
+  const setEnded = (hasEnded) => {
+    if (hasEnded === Boolean(document.body.dataset.ended)) return;
+    document.body.dataset.ended = hasEnded ? "yes" : "";
+    drawnState = "";
+    demoHint.forget();
+    drawCluster();
+  };
+
   const refresh = async () => {
-    const text = await (await fetch("/state")).text();
-    if (text === drawnState) return;
+    const text = await fetch("/state").then((response) => response.text(), () => null);
+    setEnded(text === null);
+    if (text === null || text === drawnState) return;
     drawnState = text;
-    const { home, mayLie, members, witness, strongestLevel } = JSON.parse(text);
+    const { home, mayLie, hasChain, members, witness, levels, experiment } = JSON.parse(text);
     document.body.dataset.home = home;
     const everybody = witness ? [witness, ...members] : members;
     find("demo-cut-link").hidden = !witness;
+    find("demo-chains").hidden = !hasChain;
+    demoHint.show(experiment, levels[0]);
     drawPicture(everybody);
     const proxies = mayLie ? [{ name: "proxy", description: "compares the members' answers", isProxy: true }] : [];
-    find("demo-members").replaceChildren(...[...everybody, ...proxies].map((member) => memberCard(member, mayLie)));
-    demoData.suggestLevel(strongestLevel);
+    drawCards([...everybody, ...proxies].map((member) => memberCard(member, mayLie)));
+    demoData.offerLevels(levels);
     demoData.draw();
   };
 
   const keepRefreshing = async (refreshPart) => {
-    // If the demo has ended, the headline of the page says that no member answers.
+    // If the demo has ended, `refresh` says so.
     if (!document.hidden) await refreshPart().catch(() => {});
     setTimeout(keepRefreshing, REFRESH_MS, refreshPart);
   };
 
   for (const element of find("demo-actions").children) {
-    element.addEventListener("click", () => perform({ action: element.dataset.action, members: element.dataset.members?.split(",") ?? [] }));
+    const action = { action: element.dataset.action, members: element.dataset.members?.split(",") ?? [] };
+    element.addEventListener("click", () => demoReplies.perform(element.textContent, action));
   }
   // The rest of the page is for operators, and would hide the experiment.
   addEventListener("DOMContentLoaded", () => {
     const figures = find("demo-figures");
-    figures.before(find("alarms"));
     while (figures.nextElementSibling) figures.append(figures.nextElementSibling);
+    // These use the page's own script, which comes after this one.
+    keepRefreshing(refresh);
+    keepRefreshing(demoData.refresh);
+    keepRefreshing(() => demoChains.refresh().then(demoReplies.showProgress));
   });
-  keepRefreshing(refresh);
-  keepRefreshing(demoData.refresh);
 }

@@ -23,7 +23,7 @@ pub type Checker = fn(history: &str, have_converged: bool) -> Result<Verdict>;
 pub struct Verdict {
     /// The report for the user.
     pub text: String,
-    /// The calls that show a violation, in the order in which the report numbers them.
+    /// The calls that the report lists, in the order in which it numbers them.
     pub cited_lines: Vec<u32>,
     /// The read that the report blames, if there is one.
     pub blamed_line: Option<u32>,

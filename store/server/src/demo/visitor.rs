@@ -11,8 +11,8 @@ use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_client::Client;
 use synod_ctl::demo_link::PROXY_NAME;
-use synod_front::contract::Level;
-use tokio::time::timeout;
+use synod_front::contract::{Call, Level};
+use tokio::time::{Instant, timeout};
 
 use super::cluster::{Cluster, LEVEL_HEADER, socket};
 use super::faults::name;
@@ -47,7 +47,7 @@ pub(super) async fn perform(cluster: &Cluster, call: VisitorCall) -> Result<Repl
     };
     let outcome = match &call {
         VisitorCall::Write { value, .. } => write(port, key, value).await,
-        VisitorCall::Read { level, .. } => read(port, key, level).await,
+        VisitorCall::Read { level, .. } => read(cluster, port, key, level).await,
     };
     let error = match outcome {
         Ok(result) => {
@@ -61,9 +61,16 @@ pub(super) async fn perform(cluster: &Cluster, call: VisitorCall) -> Result<Repl
         Some(member)
             if faults.lacks_quorum(member) && synod_client::is_no_quorum(&error.to_string()) =>
         {
+            let (kind, advice) = match call {
+                VisitorCall::Write { .. } => {
+                    ("write", "Write at a member that reaches a quorum, or heal first.")
+                }
+                VisitorCall::Read { .. } => {
+                    ("read", "An eventual read needs no quorum, but may be stale.")
+                }
+            };
             bail!(
-                "{server} refuses this call: it reaches {} of the {} members, too few for a quorum. \
-             An eventual read needs no quorum, but may be stale.",
+                "{server} refuses this {kind}: it reaches {} of the {} members, too few for a quorum. {advice}",
                 faults.reached_by(member).len(),
                 cluster.size()
             )
@@ -79,21 +86,26 @@ async fn write(port: u16, key: &str, value: &str) -> Result<String> {
         ..Default::default()
     };
     let mut client = Client::connect(&[socket(port)], Vec::new()).await?;
+    let began = Instant::now();
     let _: pb::PutResponse =
         timeout(WRITE_MAX, client.call(Method::Put, &request)).await.map_err(|_| {
             anyhow!("no answer within {WRITE_MAX:?}; the write may still take effect")
         })??;
     Ok(format!(
-        "has acknowledged the write {} = {}",
+        "has acknowledged the write {} = {}, after {:.2} s",
         shown(key.as_bytes()),
-        shown(value.as_bytes())
+        shown(value.as_bytes()),
+        began.elapsed().as_secs_f64()
     ))
 }
 
-async fn read(port: u16, key: &str, level: &str) -> Result<String> {
+async fn read(cluster: &Cluster, port: u16, key: &str, level: &str) -> Result<String> {
     let level = Level::named(level.as_bytes())
-        .context("the level must be linearizable, sequential, causal or eventual")?
-        .name();
+        .context("the level must be linearizable, sequential, causal or eventual")?;
+    if let Err(refusal) = cluster.contract.check(Call::Read, level) {
+        bail!("{}", refusal.message.trim_start_matches("synod: "));
+    }
+    let level = level.name();
     let request = pb::RangeRequest { key: key.to_owned().into(), ..Default::default() };
     let metadata = vec![(LEVEL_HEADER.to_owned(), level.to_owned())];
     let mut client = Client::connect(&[socket(port)], metadata).await?;
