@@ -60,11 +60,12 @@ impl Client {
         metadata: Vec<(String, String)>,
     ) -> Result<Client> {
         let endpoints = endpoints.iter().map(|&endpoint| endpoint.into()).collect();
-        Client::connect_within(endpoints, metadata, transport::CONNECT_MAX).await
+        Client::connect_within(endpoints, metadata, transport::CONNECT_MAX, transport::CONNECT_MAX)
+            .await
     }
 
-    /// As [`Client::connect`], with a limit for each step: the connect, the TLS handshake and the
-    /// login.
+    /// As [`Client::connect`], with a limit for the connect and for the TLS handshake, and one for
+    /// the login.
     ///
     /// # Errors
     /// As [`Client::connect`].
@@ -72,6 +73,7 @@ impl Client {
         mut endpoints: Vec<ServerAddress>,
         metadata: Vec<(String, String)>,
         limit: Duration,
+        login_limit: Duration,
     ) -> Result<Client> {
         let mut failure_after_connect = None;
         loop {
@@ -90,7 +92,7 @@ impl Client {
                     continue;
                 }
             };
-            match Client::set_up(endpoint, socket, limit).await {
+            match Client::set_up(endpoint, socket, limit, login_limit).await {
                 Ok(client) => return Ok(Client { metadata, ..client }),
                 Err(error) => failure_after_connect = Some(error),
             }
@@ -103,12 +105,13 @@ impl Client {
         endpoint: ServerAddress,
         socket: transport::PlainSocket,
         limit: Duration,
+        login_limit: Duration,
     ) -> Result<Client> {
         let transport = transport::secure_as_registered(socket, endpoint, limit).await?;
         let mut client = Client::new(endpoint, transport).await?;
         let logging_in = async { anyhow::Ok(login::log_in(&mut client).await?) };
         client.token =
-            connect::step(&format!("the login at {endpoint}"), limit, logging_in).await?;
+            connect::step(&format!("the login at {endpoint}"), login_limit, logging_in).await?;
         Ok(client)
     }
 

@@ -174,7 +174,10 @@ impl Connection {
                 self.side.as_ref().ok_or_else(|| anyhow!("{endpoint} needs TLS: set --cacert"))?;
             tls::register(&addresses, endpoint.host(), side);
         }
-        synod_client::Client::connect_within(addresses, metadata.to_vec(), limit).await
+        // A login is slow on a busy cluster, and slower if several run at once. One that hangs keeps
+        // no other endpoint waiting, so it can have the whole timeout.
+        let login_limit = self.dial_timeout.unwrap_or(self.timeout);
+        synod_client::Client::connect_within(addresses, metadata.to_vec(), limit, login_limit).await
     }
 
     /// Tries each endpoint once, and returns the first client that connects, or `None`. `reasons`

@@ -48,7 +48,7 @@ pub struct Target {
     /// Print bytes and IDs in hexadecimal
     #[arg(long, global = true, env = "ETCDCTL_HEX", help_heading = "Cluster")]
     pub hex: bool,
-    /// Timeout for each step of connecting to an endpoint, without the lookup of its name [default: an equal share of --command-timeout]
+    /// Timeout for each step of connecting to an endpoint, without the lookup of its name [default: an equal share of --command-timeout, and all of it for the login]
     #[arg(long, global = true, value_parser = seconds, env = "ETCDCTL_DIAL_TIMEOUT", value_name = "SECONDS", help_heading = "Cluster")]
     pub dial_timeout: Option<f64>,
     /// The TLS flags.

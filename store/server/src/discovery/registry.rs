@@ -142,7 +142,8 @@ impl Registry {
             Some(client) => client,
             None => {
                 let addresses = addresses(&self.endpoints[0], &self.security).await?;
-                Client::connect_within(addresses, Vec::new(), self.dial_timeout).await?
+                Client::connect_within(addresses, Vec::new(), self.dial_timeout, self.dial_timeout)
+                    .await?
             }
         };
         let calling = timeout(self.request_timeout, client.call(method, request));
