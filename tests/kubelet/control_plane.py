@@ -91,7 +91,7 @@ def measure_power_cuts(cluster: Cluster, nodes: list[Node], store: str, release:
 
 def migrate(cluster: Cluster, nodes: list[Node]) -> None:
     copies = [node.start(cluster.manual("Migrating from etcd", 1)) for node in nodes[:-1]]
-    until("the copies follow etcd", lambda: all("the source is 0 ahead" in copy.output() for copy in copies))
+    until("the copies follow etcd", lambda: all("up to date" in copy.output() for copy in copies))
     nodes[-1].run(cluster.manual("Migrating from etcd", 2))
     for copy in copies:
         copy.finish()

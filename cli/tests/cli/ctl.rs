@@ -220,7 +220,10 @@ fn options_of_etcdctl() {
     assert_eq!(shell.says(&["alarm", "list"]), "");
 
     let one = Shell { endpoints: format!("localhost:{}", cluster.members[0].client) };
-    assert_eq!(one.says(&["status", "--cluster"]).lines().count(), 3);
+    until("three rows, and no fault", || {
+        let output = one.run(&["status", "--cluster"]);
+        output.status.success() && String::from_utf8_lossy(&output.stdout).lines().count() == 3
+    });
     let late = format!("http://127.0.0.1:{}", free_ports(1)[0]);
     let added = eventually("the members have been connected for a while", || {
         let output =

@@ -82,7 +82,10 @@ fn the_profile_is_slow() {
 
 fn commands_succeed_and_a_member_restarts() {
     let cluster = start(3, &[]);
-    let status = cluster.run_client(0, &["status", "--cluster"]);
+    let status = crate::common::eventually("no member has a fault", || {
+        let (is_healthy, status) = cluster.try_client(0, &["status", "--cluster"]);
+        is_healthy.then_some(status)
+    });
     for member in &cluster.members {
         let endpoint = member.client_url.trim_start_matches("https://");
         assert!(status.contains(endpoint), "{status}");
