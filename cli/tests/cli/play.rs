@@ -1,6 +1,7 @@
 //! The playground in a real browser, and its server's guards.
 
 mod course;
+mod games;
 
 use std::fs;
 use std::process::{Command, Output};
@@ -288,7 +289,7 @@ fn a_file_for_another_protocol_gets_a_hint() {
     let Some((playground, mut browser)) = visit(1280, 800) else { return };
     browser.open(&format!("{}/#protocol=pbft", playground.address));
     browser.until("stage.frame && game.protocol === 'pbft'");
-    open_file(&mut browser, "# protocol: zab\ncluster 4 append_bytes_max=1\n");
+    open_file(&mut browser, "cluster 4 append_bytes_max=1\n");
     let problem = text_of(&mut browser, "#problem");
     assert!(
         problem.contains("no such option") && problem.contains("selected protocol, pbft"),
@@ -449,8 +450,13 @@ fn the_static_site_plays_every_lesson() {
         ));
         assert_eq!(shown, json!(["", format!("Trace hash {native}")]), "{story}");
     }
+    games::save_and_open_each_protocol(
+        &mut browser,
+        &format!("file://{}/play.html", site.path().display()),
+    );
+    games::open_bad_files(&mut browser);
     let mut requests =
         browser.events.iter().filter_map(|event| event["params"]["request"]["url"].as_str());
-    assert_eq!(requests.find(|url| !url.starts_with("file:") && !url.starts_with("data:")), None);
+    assert_eq!(requests.find(|url| url.starts_with("http")), None);
     println!("{} lessons have their native hashes; the site has {bytes} bytes", lessons.len());
 }

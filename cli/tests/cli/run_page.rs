@@ -27,14 +27,15 @@ fn browser(width: u32, height: u32) -> Option<Browser> {
     Some(browser)
 }
 
-/// Records a run, and opens its page.
-fn record(browser: &mut Browser, folder: &Path, arguments: &[&str]) {
+/// Records a run, and opens its page. Returns what the terminal has shown.
+fn record(browser: &mut Browser, folder: &Path, arguments: &[&str]) -> String {
     let file = folder.join("run.html");
     let mut command = Command::new(SYNOD);
     command.arg("simulate").args(arguments).arg("--trace").arg(&file);
     let said = ended(&mut command).1;
     assert!(file.exists(), "{said}");
     open(browser, &file);
+    said
 }
 
 fn open(browser: &mut Browser, file: &Path) {
@@ -129,6 +130,24 @@ fn a_run_is_told_and_drawn() {
         );
     }
     is_at_peace(&mut browser);
+}
+
+/// The terminal and the page count the same faults, also with a liar and with corrupted packets.
+#[test]
+fn faults_are_counted_as_in_the_terminal() {
+    let Some(mut browser) = browser(1400, 900) else { return };
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut runs = (2..30).map(|seed| {
+        let run = format!(
+            "--protocol pbft --nodes 4 --liars 1 --seed {seed} --seconds 1 --faults corrupt,kill"
+        );
+        record(&mut browser, folder.path(), &run.split(' ').collect::<Vec<_>>())
+    });
+    let said = runs.find(|said| said.contains("corrupted")).expect("a seed corrupts packets");
+    let count = said.split("injected ").nth(1).and_then(|rest| rest.split(' ').next());
+    let story = text(&mut browser, "#story");
+    assert!(story.contains(&format!(".{} fault", count.expect("a count"))), "{said}\n{story}");
+    assert!(story.contains("byzantine"), "{story}");
 }
 
 /// A run that failed says so first, with the evidence, and leads to the moment. More replicas lie

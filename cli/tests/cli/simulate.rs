@@ -108,6 +108,7 @@ fn a_run_is_recorded() {
     );
     let page = run("run.html", &[]);
     assert!(page.starts_with("<!doctype html>") && !page.contains("http"));
+    assert_eq!(run("RUN.HTM", &[]), page);
     assert!(run("run.shiviz", &[]).starts_with("(?<host>"));
 }
 

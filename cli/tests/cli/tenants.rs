@@ -161,11 +161,13 @@ fn the_dashboard_shows_tenants_and_unreachable_members() {
     until("a quota is set", || run(&cluster, "quota set <img>/ --keys=1").0);
     let mut browser = Browser::start(1200, 900);
     browser.open(&format!("http://127.0.0.1:{}/dashboard", cluster.members[0].client));
-    browser.until("byId('verdict').textContent.includes('All 3 members are up, ')");
+    browser.await_text("#verdict", "All 3 members serve");
     browser.until("byId('facts').textContent.includes('cannot reach 2')");
-    browser.until(
-        "['<img>/', '127.0.0.1'].every((text) => byId('tenants').textContent.includes(text))",
-    );
+    until("the page lists the quota and a client", || {
+        cluster.members[0].client().read("key").expect("a read");
+        let tenants = browser.text("#tenants");
+        tenants.contains("<img>/") && tenants.contains("127.0.0.1")
+    });
     cluster.members[2].kill();
-    browser.until("byId('verdict').textContent.includes('2 of 3 members are up, ')");
+    browser.await_text("#verdict", "2 of 3 members serve");
 }

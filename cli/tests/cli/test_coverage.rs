@@ -38,9 +38,27 @@ fn a_cut_off_leader_is_still_asked() {
     browser.until("document.querySelector('#trail li') !== null");
     assert_eq!(browser.eval("document.querySelectorAll('#overview svg').length"), json!(2));
     assert_eq!(browser.eval("document.querySelector('#overview svg .red') !== null"), json!(true));
-    browser.click("#overview a", "partition");
+    assert!(browser.text("#evidence").contains("Because:"));
+    assert_eq!(
+        browser.eval("$('evidence').scrollHeight <= $('evidence').clientHeight"),
+        json!(true)
+    );
+
+    // The filter of an operation has a notice, and ends when the reader asks for other events.
+    for (selector, text) in [("button", "Violation"), ("#all", ""), ("#overview a", "partition")] {
+        browser.click("#cited a", "");
+        browser.await_text("#found", "events that concern the operation");
+        browser.click(selector, text);
+        assert_eq!(browser.eval("order.length === N"), json!(true), "{selector}");
+        assert_eq!(browser.text("#found"), "", "{selector}");
+    }
     let nanos = results["faults"][0]["duration"].as_f64().unwrap() * 1.25e9;
     browser.until(&format!("Math.abs(span - {nanos}) < 1e6"));
+
+    browser.click("#wanted", "");
+    browser.call("Input.insertText", json!({"text": "clients"}));
+    browser.until("order.length > 0 && order.length < N && order.every((i) => `${whoOf(i)} ${textOf(i)}`.includes('clients'))");
+    browser.await_text("#found", " events");
 }
 
 /// A client process that is killed with its node does not pass its session on to the next one.

@@ -169,6 +169,9 @@ fn planted_bugs_are_found() {
             (0..30).map(|_| sandbox.json(&arguments)).find(|it| it["failure"] == "consistency");
         let results = results.unwrap_or_else(|| panic!("{node} was not found"));
         assert!(results["verdict"].as_str().unwrap().contains(sentence), "{results:#}");
+        if node.contains("cached-read") {
+            assert_eq!(results["writes"]["lost"], 0, "stale final reads are no loss: {results:#}");
+        }
         assert!(
             results["faults"][0]["effect"].as_str().unwrap_or_default().starts_with(effect),
             "{results:#}"

@@ -6,8 +6,6 @@ use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use serde_json::{Value, json};
 use synod_rig::Process;
 
-use super::wait::until;
-
 /// A browser with one page.
 pub(crate) struct Browser {
     process: Process,
@@ -55,9 +53,7 @@ impl Browser {
         let wish = json!({"targetId": target["targetId"], "flatten": true});
         let session = browser.call("Target.attachToTarget", wish);
         browser.session = session["sessionId"].as_str().map(str::to_owned);
-        let size =
-            json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
-        browser.call("Emulation.setDeviceMetricsOverride", size);
+        browser.resize(width, height);
         browser
     }
 
@@ -103,9 +99,47 @@ impl Browser {
         self.until("location.href !== 'about:blank' && document.readyState === 'complete'");
     }
 
-    /// Polls until an expression is true in the page.
+    /// Loads the page again.
+    pub(crate) fn reload(&mut self) {
+        self.eval("window.isOldPage = true");
+        self.call("Page.reload", json!({}));
+        self.until("!window.isOldPage && document.readyState === 'complete'");
+    }
+
+    /// Changes the size of the page, in pixels.
+    pub(crate) fn resize(&mut self, width: u32, height: u32) {
+        let size =
+            json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
+        self.call("Emulation.setDeviceMetricsOverride", size);
+    }
+
+    /// Polls until an expression is true in the page. A failure prints the page's text.
+    #[track_caller]
     pub(crate) fn until(&mut self, expression: &str) {
-        until(expression, || self.eval(expression) == json!(true));
+        let is_true = || (self.eval(expression) == json!(true)).then_some(());
+        if let Err(error) = synod_rig::wait_for(expression, is_true) {
+            panic!("{error}\nThe page shows:\n{:.3000}", self.text("body"));
+        }
+    }
+
+    /// The text that a person sees in the elements that a selector finds, each on a new line.
+    pub(crate) fn text(&mut self, selector: &str) -> String {
+        self.eval(&visible_text(selector)).as_str().expect("a text").to_owned()
+    }
+
+    /// Polls until [`Browser::text`] contains `expected`.
+    #[track_caller]
+    pub(crate) fn await_text(&mut self, selector: &str, expected: &str) {
+        self.until(&format!("{}.includes({})", visible_text(selector), json!(expected)));
+    }
+
+    /// Presses a key. `code` is its virtual key code, and `text` is what it types.
+    pub(crate) fn press(&mut self, key: &str, code: u32, text: &str) {
+        for kind in ["keyDown", "keyUp"] {
+            let event =
+                json!({"type": kind, "key": key, "windowsVirtualKeyCode": code, "text": text});
+            self.call("Input.dispatchKeyEvent", event);
+        }
     }
 
     /// Clicks with the mouse on the middle of what a selector finds; with `text`, the first that
@@ -129,6 +163,14 @@ impl Browser {
             self.call("Input.dispatchMouseEvent", event);
         }
     }
+}
+
+/// The expression for [`Browser::text`].
+fn visible_text(selector: &str) -> String {
+    format!(
+        "[...document.querySelectorAll({})].filter((it) => it.checkVisibility()).map((it) => it.innerText ?? it.textContent).join('\\n')",
+        json!(selector)
+    )
 }
 
 impl Drop for Browser {

@@ -6,7 +6,7 @@ use std::process::ExitStatus;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use synod_rig::Program;
+use synod_rig::{Builder, Program};
 
 use super::client::Client;
 use super::log::complete_log;
@@ -79,17 +79,29 @@ impl Cluster {
         Cluster::create(Profile::from_environment(), program, count)
     }
 
+    /// Prepares a cluster on loopback, with settings of the rig that no profile has.
+    pub(crate) fn prepare_with(
+        count: usize,
+        flags: &[&str],
+        settings: impl FnOnce(Builder) -> Builder,
+    ) -> Cluster {
+        Cluster::build(Program::synod(SYNOD).with_flags(flags), count, settings)
+    }
+
     fn create(profile: Profile, program: Program, count: usize) -> Cluster {
+        Cluster::build(program, count, |builder| match profile {
+            Profile::Loopback => builder,
+            Profile::Relayed => builder.relayed(Default::default()),
+            Profile::Slow => builder.slow(),
+        })
+    }
+
+    fn build(program: Program, count: usize, settings: impl FnOnce(Builder) -> Builder) -> Cluster {
         // The tests of one process share this limit, and some open thousands of connections.
         synod_server::descriptors::reserve();
 
         let program = program.without_env("SYNOD_LOG");
-        let builder = synod_rig::Cluster::builder(&program, count);
-        let builder = match profile {
-            Profile::Loopback => builder,
-            Profile::Relayed => builder.relayed(Default::default()),
-            Profile::Slow => builder.slow(),
-        };
+        let builder = settings(synod_rig::Cluster::builder(&program, count));
         let rig = builder.prepare().expect("a cluster");
         let members = rig.members().into_iter().map(Member::new).collect();
         Cluster { rig, members }

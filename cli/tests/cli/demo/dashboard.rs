@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use serde_json::json;
 
-use super::{assert_has, demo};
+use super::{assert_has, demo, every_protocol};
 use crate::common::browser::Browser;
 use crate::common::shell::after;
 use crate::common::{installed_or_skip, until};
@@ -17,7 +17,7 @@ fn the_buttons_cause_faults() {
     if !installed_or_skip("chromium", "--version") {
         return;
     }
-    let (shell, greeting) = demo("");
+    let (mut shell, greeting) = demo("");
     shell.run("synod put '<img src=x>' free");
     let mut browser = Browser::start(1280, 800);
     browser.open(&format!("{}/dashboard", after(&greeting, "  m1 ").trim()));
@@ -38,9 +38,23 @@ fn the_buttons_cause_faults() {
     assert_eq!(browser.eval("document.images.length"), json!(0));
     press(&mut browser, "[data-action='heal']", "All faults have ended");
 
-    press(&mut browser, "[aria-label='Stop m1']", "m1 has stopped");
-    browser.until("document.body.innerText.includes('2 of 3 members serve, ')");
+    shell.run("synod demo delay m3 1200ms");
+    browser.await_text("#verdict", "2 of 3 members serve: m3 is behind");
+    shell.run("synod demo heal");
+
+    // The button that replaces Stop keeps the keyboard's focus.
+    browser.until("document.querySelectorAll('#demo-picture line.working').length === 3");
+    browser.eval("document.querySelector('[aria-label=\"Stop m1\"]').focus()");
+    browser.press("Enter", 13, "\r");
+    browser.await_text("#demo-reply", "m1 has stopped");
+    browser.until("document.activeElement.ariaLabel === 'Start m1'");
+    browser.until("document.body.innerText.includes('2 of 3 members serve: m1 does not answer')");
     assert_has(&shell.run("synod demo status | grep m1"), "stopped");
+
+    shell.server = None;
+    browser.await_text("#verdict", "The demo has ended");
+    let page = browser.text("body");
+    assert!(!page.contains("healthy") && !page.contains("authentication"), "{page}");
 }
 
 /// A visitor does the README's experiment with the mouse alone, on a laptop and then on a phone.
@@ -69,11 +83,15 @@ fn the_readme_works_by_clicks() {
         browser.until(&format!("{cells}.map((it) => it.textContent).join(' ') === {values:?}"));
     };
     for width in [1280, 390] {
-        let size = json!({"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false});
-        browser.call("Emulation.setDeviceMetricsOverride", size);
+        browser.resize(width, 800);
         browser.open(after(&greeting, "  dashboard ").trim());
         press(&mut browser, "[aria-label='Write m1']", "acknowledged the write seat = free");
         holds(&mut browser, "dd", "free free free");
+        if width == 1280 {
+            press(&mut browser, "[aria-label='Read m1']", "read: seat = free");
+            press(&mut browser, "[data-action='check']", "(2) ");
+            assert_has(&browser.text("#demo-timeline"), "(2) read seat = free");
+        }
         press(&mut browser, "[aria-label='Cut m3']", "m3 is cut off");
         browser.until("document.querySelectorAll('#demo-picture line.cut').length === 2");
         click(&mut browser, "[data-value='sold']", "byId('demo-form').value.value === 'sold'");
@@ -98,6 +116,75 @@ fn the_readme_works_by_clicks() {
         assert_eq!(browser.eval("document.documentElement.scrollWidth <= innerWidth"), json!(true));
         assert_eq!(browser.eval("byId('charts').checkVisibility()"), json!(false));
     }
+    press(&mut browser, "[aria-label='Cut m3']", "m3 is cut off");
+    press(&mut browser, "[aria-label='Write m3']", "m3 refuses this write");
+    assert!(!browser.text("#demo-reply").contains("eventual read"));
+}
+
+/// The page of each protocol has the experiment of the terminal, as clicks, and offers only the
+/// levels that the protocol gives.
+#[test]
+fn each_protocol_has_its_experiment() {
+    if !installed_or_skip("chromium", "--version") {
+        return;
+    }
+    let mut browser = Browser::start(1280, 800);
+    for flags in every_protocol() {
+        let (_shell, greeting) = demo(&flags);
+        browser.open(after(&greeting, "  dashboard ").trim());
+        browser.await_text("#demo-steps", "Check what clients saw");
+        let about = browser.text("#demo-about");
+        assert!(about.len() > 100 && greeting.join(" ").contains(&about), "{flags}: {about}");
+        let steps = browser.text("#demo-steps");
+        let writes =
+            greeting.iter().filter(|line| line.contains("synod put ") && line.starts_with("  "));
+        assert_eq!(steps.matches("Write ").count(), writes.count(), "{flags}: {steps}");
+        assert!(!steps.contains("synod") && !steps.contains("undefined"), "{flags}: {steps}");
+        let is_leaderless = flags.contains("causal") || flags.contains("pow");
+        assert_eq!(browser.text("#demo-form").contains("linearizable"), !is_leaderless, "{flags}");
+    }
+}
+
+/// Under proof of work the page draws the fork, its winner, and the write that is mined again. Both
+/// writes get their results, although other buttons are clicked while they wait.
+#[test]
+fn a_fork_is_drawn() {
+    if !installed_or_skip("chromium", "--version") {
+        return;
+    }
+    let (_shell, greeting) = demo("--protocol pow --block-spacing 250ms");
+    let mut browser = Browser::start(1280, 800);
+    let page = after(&greeting, "  dashboard ").trim();
+    browser.open(page);
+    browser.await_text("#demo-story", "All members follow one chain");
+    browser.eval("document.querySelector('[aria-label=\"Cut m3\"]').click()");
+    browser.await_text("#demo-reply", "m3 is cut off");
+    let waiting = browser.eval(
+        "[['alice', 'Write m1'], ['bob', 'Write m3'], ['', 'Read m2']].map(([value, label]) => {
+            byId('demo-form').value.value = value;
+            document.querySelector(`[aria-label='${label}']`).click();
+            return byId('demo-reply').innerText;
+        })[1]",
+    );
+    assert_has(waiting.as_str().expect("a text"), "confirmations");
+    for write in
+        ["m1 has acknowledged the write seat = alice", "m3 has acknowledged the write seat = bob"]
+    {
+        browser.await_text("#demo-reply", write);
+    }
+    browser.await_text("#demo-story", "The chain has forked after block");
+    browser.await_text("#demo-blocks tbody tr:nth-child(1)", "seat = alice");
+    browser.await_text("#demo-blocks tbody tr:nth-child(3)", "seat = bob");
+    assert!(!browser.text("#demo-blocks tbody tr:nth-child(1)").contains("bob"));
+
+    browser.eval("document.querySelector('[data-action=heal]').click()");
+    browser.await_text("#demo-reply", "have caught up");
+    // The abandoned branch is still there for a page that is opened only now.
+    browser.open(page);
+    browser.await_text("#demo-story", "has won, and the branch of");
+    browser.await_text("#demo-story", "was undone, and is mined again in block");
+    browser.await_text("#demo-blocks .abandoned", "seat = ");
+    browser.await_text("#demo-blocks tbody tr:nth-child(1)", "mined again");
 }
 
 /// What a browser sends for a page of another site is refused, and no member's client port takes a

@@ -125,6 +125,7 @@ fn a_student_takes_the_first_lesson() {
 
     reduce_motion(&mut browser);
     browser.click("#choices button", "No");
+    assert!(text_of(&mut browser, "#choices .wrong").starts_with("✗ No"));
     assert_eq!(text_of(&mut browser, "#requests li:last-child b"), "✓ acknowledged");
     for progress in ["Step 6 of 6", "Explanation"] {
         browser.click("#onward", "");
@@ -132,7 +133,7 @@ fn a_student_takes_the_first_lesson() {
     }
     assert!(text_of(&mut browser, "#narration").contains("majority"));
     assert!(text_of(&mut browser, "#choices .right").starts_with("✓ Yes"));
-    assert!(text_of(&mut browser, "#choices [aria-pressed=true]").ends_with("(your guess)"));
+    assert!(text_of(&mut browser, "#choices [aria-pressed=true]").ends_with("was wrong)"));
 
     // A fault of the student's own ends the lesson, whose text would no longer be true.
     browser.click(".node[data-id=n2] button", "");
@@ -168,11 +169,48 @@ fn a_student_finds_the_way_back() {
     browser.click(".node[data-id=n2] button", "");
     browser.click("#menu button", "Crash");
     browser.until("location.hash.endsWith('crash+n2%0A')");
-    browser.eval("window.isOldPage = true");
-    browser.call("Page.reload", json!({}));
-    browser.until("!window.isOldPage && document.getElementById('return')?.hidden === false");
+    browser.reload();
+    browser.await_text("#return", "Back to the lesson");
     browser.click("#return", "");
     browser.until("game.lesson?.name === 'raft-stale-candidate' && game.at === 12");
+}
+
+/// The keyboard reaches Next in a few presses, and keeps its place after a choice. A reload keeps
+/// the guess, the explanation and the mark of the finished lesson.
+#[test]
+fn a_reload_and_the_keyboard_keep_their_place() {
+    let Some((playground, mut browser)) = visit(1280, 800) else { return };
+    let open = |browser: &mut Browser, at: &str| {
+        browser.open(&format!("{}/#lesson=raft-log&at={at}", playground.address));
+        browser.await_text("#course-title", "repairing the logs");
+    };
+    open(&mut browser, "abc");
+    assert_eq!(text_of(&mut browser, "#problem"), "");
+    assert_eq!(text_of(&mut browser, "#progress"), "Step 1 of 5");
+    for _ in 0..2 {
+        browser.press("Tab", 9, "");
+    }
+    assert_eq!(browser.eval("document.activeElement.id"), json!("onward"));
+
+    // The address has this position while step 4 is playing.
+    open(&mut browser, "14");
+    assert_eq!(text_of(&mut browser, ".node[data-id=n1] .caption b"), "follower, term 2");
+    let lost = "[...document.querySelectorAll('#logs .doomed')].map((it) => it.firstChild.data)";
+    assert_eq!(browser.eval(lost), json!(["b", "c", "d"]));
+
+    reduce_motion(&mut browser);
+    open(&mut browser, "13");
+    browser.eval("$('choices').firstChild.focus()");
+    for progress in ["Step 4 of 5", "Step 5 of 5", "Explanation"] {
+        assert_eq!(browser.text("nav .finished"), "");
+        browser.press("Enter", 13, "\r");
+        assert_eq!(text_of(&mut browser, "#progress"), progress);
+        assert!(text_of(&mut browser, "#choices .wrong").starts_with("✗ The others copy"));
+    }
+    browser.reload();
+    browser.await_text("#progress", "Explanation");
+    assert!(browser.text("#choices .wrong").starts_with("✗ The others copy"));
+    assert_eq!(browser.text("nav button:has(.finished)"), "Raft: repairing the logs ✓");
 }
 
 /// The fields on which a lesson's argument rests can be read without the raw text.
@@ -203,14 +241,6 @@ fn a_message_says_what_it_means() {
     }
 }
 
-/// Presses a key. `text` is what it types.
-fn press(browser: &mut Browser, key: &str, code: u32, text: &str) {
-    for kind in ["keyDown", "keyUp"] {
-        let event = json!({"type": kind, "key": key, "windowsVirtualKeyCode": code, "text": text});
-        browser.call("Input.dispatchKeyEvent", event);
-    }
-}
-
 /// The keyboard opens a message. A false one says what it claims, and what is true.
 #[test]
 fn the_keyboard_opens_a_false_message() {
@@ -219,15 +249,15 @@ fn the_keyboard_opens_a_false_message() {
     browser.open(&format!("{}/#lesson=pbft-view-change", playground.address));
     browser.until("Boolean(stage.frame)");
     browser.eval("onward().then(onward).then(() => $('nodes').lastChild.firstChild.focus())");
-    press(&mut browser, "Tab", 9, "");
-    press(&mut browser, "Enter", 13, "\r");
+    browser.press("Tab", 9, "");
+    browser.press("Enter", 13, "\r");
     for selector in ["#menu", "#false-messages"] {
         let claim = text_of(&mut browser, &format!("{selector} .claim"));
         let truth = text_of(&mut browser, &format!("{selector} .truth"));
         assert!(claim.contains("I keep: an empty entry."), "{claim}");
         assert!(truth.contains("I keep: x."), "{truth}");
     }
-    press(&mut browser, "Escape", 27, "");
+    browser.press("Escape", 27, "");
     assert_eq!(browser.eval("document.activeElement.parentElement.id"), json!("messages"));
 }
 
@@ -252,6 +282,13 @@ const TAKE_THE_COURSE: &str = r##"(async () => {
             // A small phone is 667 px high, and the controls take 77 px.
             check(height <= 590, "the logs are far from the question");
         }
+        if (game.lesson.name === "raft-members" && !course.explains) {
+            check($("logs").getBoundingClientRect().bottom <= $("guide").getBoundingClientRect().top, "the buttons cover the logs");
+        }
+        if (game.lesson.name === "paxos-prepare") {
+            const told = game.lines.slice(0, game.at).map((line) => line.note).join(" ");
+            for (const [ballot] of $("board").innerText.matchAll(/ballot \d+/g)) check(told.includes(ballot), `${ballot} is not explained`);
+        }
         for (const { text, truth } of stage.frame.flights.filter((flight) => flight.truth)) {
             const words = (message) => messageMeaning(message, game.protocol) || messageLabel(message);
             check(words(text) !== words(truth), `a false message reads like the true one: ${text}`);
@@ -274,8 +311,7 @@ fn the_course_fits_a_laptop_and_a_phone() {
     browser.until("Boolean(stage.frame)");
     let lessons = browser.eval("courseLessons().length");
     for width in [1280, 390] {
-        let size = json!({"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false});
-        browser.call("Emulation.setDeviceMetricsOverride", size);
+        browser.resize(width, 800);
         browser
             .until(&format!("innerWidth === {width} && $('contents').open === {}", width > 1000));
         assert_eq!(
