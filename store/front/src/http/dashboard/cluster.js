@@ -204,7 +204,7 @@ const restriction = (states) => {
     return `${session.name} lacks the role root, which is needed to see clients and all quotas.`;
   }
   const refusing = states.filter(({ login }) => login === "ended").map(({ member }) => member.name);
-  return refusing.length ? `This login is not valid at ${refusing.join(", ")}. To see all clients, log out and in again.` : "";
+  return refusing.length ? `The clients of ${refusing.join(", ")} are missing. A member does not know a login from before its restart, or one that it has not applied yet.` : "";
 };
 
 const drawCluster = () => {
