@@ -220,7 +220,10 @@ fn options_of_etcdctl() {
     assert_eq!(shell.says(&["alarm", "list"]), "");
 
     let one = Shell { endpoints: format!("localhost:{}", cluster.members[0].client) };
-    assert_eq!(one.says(&["status", "--cluster"]).lines().count(), 3);
+    until("three rows, and no fault", || {
+        let output = one.run(&["status", "--cluster"]);
+        output.status.success() && String::from_utf8_lossy(&output.stdout).lines().count() == 3
+    });
     let late = format!("http://127.0.0.1:{}", free_ports(1)[0]);
     let added = eventually("the members have been connected for a while", || {
         let output =
@@ -489,11 +492,10 @@ fn a_good_result_does_not_hide_a_problem() {
 
     let absent = format!("--peer-urls=http://127.0.0.1:{}", free_ports(1)[0]);
     shell.says(&["member", "add", "absent", "--learner", &absent]);
-    for words in [
-        &["hashkv", "--cluster"][..],
-        &["status", "--cluster"],
-        &["endpoint", "health", "--cluster"],
-    ] {
+    let status = shell.run(&["status", "--cluster"]);
+    let said = String::from_utf8_lossy(&status.stdout);
+    assert!(!status.status.success() && said.contains("has not published a client URL"), "{said}");
+    for words in [&["hashkv", "--cluster"][..], &["endpoint", "health", "--cluster"]] {
         assert!(warnings(&shell, words).contains("is not asked"), "{words:?}");
     }
 

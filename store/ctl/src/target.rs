@@ -48,7 +48,7 @@ pub struct Target {
     /// Print bytes and IDs in hexadecimal
     #[arg(long, global = true, env = "ETCDCTL_HEX", help_heading = "Cluster")]
     pub hex: bool,
-    /// Timeout for each step of connecting to an endpoint, without the lookup of its name [default: an equal share of --command-timeout]
+    /// Timeout for each step of connecting to an endpoint, without the lookup of its name [default: an equal share of --command-timeout, and all of it for the login]
     #[arg(long, global = true, value_parser = seconds, env = "ETCDCTL_DIAL_TIMEOUT", value_name = "SECONDS", help_heading = "Cluster")]
     pub dial_timeout: Option<f64>,
     /// The TLS flags.
@@ -82,6 +82,12 @@ impl Target {
             has_timeout: is_default("command_timeout"),
         };
     }
+}
+
+/// Parses a time to live: whole seconds, or a duration with a unit.
+pub(super) fn ttl(word: &str) -> Result<i64, String> {
+    synod_front::flag_values::time_in(std::time::Duration::from_secs(1), "", word, 1, i64::MAX)
+        .map_err(|_| "expected whole seconds from 1 on, such as 60, 5m or 1d".to_owned())
 }
 
 /// Parses seconds, or a duration with a unit as etcdctl accepts it.
