@@ -23,7 +23,8 @@ fn all_members_count_what_they_apply() {
         call("lease/grant", json!({ "ID": id, "TTL": 3600 }));
     }
     for key in ["a", "b", "c", "d"].map(base64) {
-        let put = json!({ "request_put": { "key": key, "value": base64("x".repeat(1000)), "lease": 1 } });
+        let put =
+            json!({ "request_put": { "key": key, "value": base64("x".repeat(1000)), "lease": 1 } });
         call(
             "kv/txn",
             json!({ "compare": [{ "key": key, "target": "MOD", "mod_revision": 0 }], "success": [put] }),
