@@ -1,6 +1,6 @@
 //! The dashboard: its page, and the two JSON documents that the page polls.
 //!
-//! `page.html` has the layout, the charts and the tables, `cluster.js` the polling and the members'
+//! In `dashboard/`, `page.html` has the layout and the charts, `cluster.js` the polling and the
 //! cards, and `login.js` the login. The page polls these documents instead of the API, so that it
 //! does not show up in the load that it displays.
 
@@ -18,10 +18,10 @@ use crate::service::overview::LoginState;
 
 /// The page that shows the cluster live.
 pub const DASHBOARD: &str = concat!(
-    include_str!("page.html"),
+    include_str!("dashboard/page.html"),
     "<script>\n\"use strict\";\n",
-    include_str!("login.js"),
-    include_str!("cluster.js"),
+    include_str!("dashboard/login.js"),
+    include_str!("dashboard/cluster.js"),
     "</script>\n</html>\n"
 );
 
