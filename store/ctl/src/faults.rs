@@ -1,11 +1,54 @@
 //! What is wrong with a cluster, for `synod status --cluster`: turns the members' answers into the
 //! input of [`synod_front::diagnosis`], and prints its result.
 
+use std::time::Duration;
+
+use anyhow::Result;
+use synod_api::Method;
 use synod_api::etcdserverpb as pb;
-use synod_front::diagnosis::{AlarmReport, Diagnosis, MemberReport, Severity};
+use synod_client::{Client, transport};
+use synod_front::diagnosis::{AlarmReport, Answer, Diagnosis, MemberReport, Severity};
 use synod_front::service::StatusExtension;
 
+use super::address::Endpoint;
+use super::errors::refusal;
 use super::print::{self, Colour};
+
+/// The time for the second question to a member that has not sent its status.
+const PROBE_MAX: Duration = Duration::from_secs(1);
+
+/// What a failed request for a member's status says about that member. With users, the request
+/// needs a login, which a member cannot check if it is cut off or behind.
+///
+/// # Errors
+/// The given error, if the user may not ask for the status.
+pub(super) async fn explain_failure(
+    endpoint: Option<&Endpoint>,
+    error: anyhow::Error,
+) -> Result<Answer> {
+    let says = |words| refusal(&error).is_some_and(|message| message.contains(words));
+    if says("permission denied") || says("user name is empty") {
+        return Err(error);
+    }
+    let probe = async { refuses_for_lack_of_a_leader(endpoint?).await.ok() };
+    let report = if tokio::time::timeout(PROBE_MAX, probe).await == Ok(Some(true)) {
+        MemberReport { has_leader: false, ..MemberReport::default() }
+    } else if says("invalid auth token") {
+        MemberReport { has_leader: true, is_behind: true, ..MemberReport::default() }
+    } else {
+        return Ok(Answer::Silent(format!("{error:#}")));
+    };
+    Ok(Answer::Report(Box::new(report)))
+}
+
+/// Makes a call that requires a leader. A member checks that before the login.
+async fn refuses_for_lack_of_a_leader(endpoint: &Endpoint) -> Result<bool> {
+    let (address, _) = transport::connect_any(&endpoint.addresses().await?, PROBE_MAX).await?;
+    let mut client = Client::new(address, transport::open(address).await?).await?;
+    client.set_metadata(vec![("hasleader".to_owned(), "true".to_owned())]);
+    let status = client.call::<pb::StatusResponse>(Method::Status, &pb::StatusRequest {}).await;
+    Ok(status.is_err_and(|error| error.to_string().contains("no leader")))
+}
 
 /// A member's report. etcd and older releases send none, so theirs is derived from their status.
 pub(super) fn report_of(status: &pb::StatusResponse, extension: &StatusExtension) -> MemberReport {

@@ -48,7 +48,7 @@ pub(super) async fn run(connection: &Connection, asked: &StatusArgs) -> Result<E
     }
     let members = connection.members().await?;
     let observed = join_all(members.into_iter().map(|member| observe(connection, member))).await;
-    let (observations, found): (Vec<_>, Vec<_>) = observed.into_iter().unzip();
+    let (observations, found): (Vec<_>, Vec<_>) = observed.into_iter().collect::<Result<_>>()?;
     let diagnosis = diagnose(&observations);
     print_all(connection, found.into_iter().flatten().collect(), Some(&diagnosis)).await?;
     Ok(if diagnosis.faults.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
@@ -78,28 +78,32 @@ async fn status_at(
     Ok(((endpoint.to_string(), status), extension))
 }
 
-/// Asks a member at its client URL.
-async fn observe(connection: &Connection, listed: pb::Member) -> (Observation, Option<FullAnswer>) {
+/// Asks a member at its client URL. Fails only if the user may not ask.
+async fn observe(
+    connection: &Connection,
+    listed: pb::Member,
+) -> Result<(Observation, Option<FullAnswer>)> {
+    let endpoint = Endpoint::of_member(&listed, connection.has_tls());
     let asking = async {
-        let Some(endpoint) = Endpoint::of_member(&listed, connection.has_tls()) else {
+        let Some(endpoint) = &endpoint else {
             bail!("it has not published a client URL, and may never have reached this cluster")
         };
-        let found = status_at(connection, &endpoint, Detail::Report).await?;
+        let found = status_at(connection, endpoint, Detail::Report).await?;
         // Members that advertise one URL, such as the default, would all seem to be alive.
         let ((_, status), _) = &found;
         let other = member(status);
         ensure!(other == listed.id, "member {other:x} answers at its client URL {endpoint}");
         Ok(found)
     };
-    let found = asking.await;
-    let answer = match &found {
-        Ok(((_, status), extension)) => {
-            diagnosis::Answer::Report(Box::new(faults::report_of(status, extension)))
+    let (answer, found) = match asking.await {
+        Ok(found) => {
+            let report = faults::report_of(&found.0.1, &found.1);
+            (diagnosis::Answer::Report(Box::new(report)), Some(found))
         }
-        Err(error) => diagnosis::Answer::Silent(format!("{error:#}")),
+        Err(error) => (faults::explain_failure(endpoint.as_ref(), error).await?, None),
     };
     let pb::Member { id, name, client_urls, is_learner, .. } = listed;
-    (Observation::new(id, &name, client_urls, is_learner, answer), found.ok())
+    Ok((Observation::new(id, &name, client_urls, is_learner, answer), found))
 }
 
 /// Prints the diagnosis, if there is one, and then the answers.

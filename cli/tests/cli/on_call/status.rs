@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{run, says};
 use crate::common::authority::Authority;
-use crate::common::{Cluster, ended, eventually, until};
+use crate::common::{Cluster, Profile, ended, eventually, until};
 
 /// Waits until the cluster has a fault of this kind at this member, and returns its message.
 fn await_fault(cluster: &Cluster, kind: &str, member: &str) -> String {
@@ -141,5 +141,26 @@ fn a_wrong_clock() {
         let output = run(&cluster.endpoints(), &["status", "--cluster"]);
         let text = String::from_utf8_lossy(&output.stdout);
         text.starts_with("All 3 members serve, but the clock of m2") && !text.contains("more fault")
+    });
+}
+
+/// A member that is cut off cannot check a new login, but it is not silent. And a command without a
+/// login learns nothing, so it reports no outage.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "the relays need Linux")]
+fn users_do_not_hide_the_cause() {
+    let cluster = Cluster::start_in(Profile::Relayed, 3, &["--bcrypt-cost=4"]);
+    let status = |flags: &[&str]| {
+        let words = [&["status", "--cluster", "-w=table", "--command-timeout=3"], flags].concat();
+        String::from_utf8_lossy(&run(&cluster.endpoints(), &words).stdout).into_owned()
+    };
+    until("authentication is enabled", || {
+        run(&cluster.endpoints(), &["user", "add", "root:secret"]);
+        run(&cluster.endpoints(), &["auth", "enable"]);
+        !run(&cluster.endpoints(), &["get", "key"]).status.success() && status(&[]).is_empty()
+    });
+    cluster.rig().isolate(2);
+    until("the member is named", || {
+        status(&["--user=root:secret"]).starts_with("2 of 3 members serve: m2 has no leader\n")
     });
 }
