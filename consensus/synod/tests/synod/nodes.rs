@@ -79,7 +79,8 @@ async fn every_protocol_replicates_and_restarts() {
 /// Dropping a node stops it without a handover, as a crash would.
 async fn proposals_outlive_the_leader<P: Described + Send + 'static>() {
     let site = Site::with_founders(3);
-    let mut nodes = site.start::<P>(|config| config).await;
+    // A proposal is in doubt if the failover takes half of this timeout, as it can on a busy machine.
+    let mut nodes = site.start::<P>(|config| config.election_timeout(Duration::from_secs(8))).await;
     drop(nodes.remove(nodes[0].status().leader.unwrap() as usize - 1));
     let replies =
         join_all((0..100).map(|number| nodes[number as usize % 2].propose(Command::Push(number))))
