@@ -131,6 +131,7 @@ impl Destination {
         let Some(settings) = &self.member else { return Ok(()) };
         let directories = std::iter::once(&settings.data_dir).chain(&settings.wal_dir);
         let before: Vec<_> = directories.map(|directory| (directory, entries(directory))).collect();
+        let revision = store.revision();
         // No write is missing, so clients can continue where they were.
         let founded = restore::found(settings, store, restore::Revisions::KEEP);
         // Record new entries after a failure too. Entries that existed before are not ours to
@@ -146,7 +147,7 @@ impl Destination {
         }
         founded?;
         let Some(stopped_at) = stopped_at else { return Ok(()) };
-        migration::mark(&settings.data_dir, stopped_at)
+        migration::mark(&settings.data_dir, stopped_at, revision)
             .with_context(|| format!("cannot write in {}", settings.data_dir.display()))
     }
 

@@ -119,6 +119,7 @@ async fn await_member(flags: &[String]) -> Result<ExitCode> {
                 "{} was not prepared by `migrate --from`, or cannot be read",
                 data_dir.display()
             ),
+            Some(Progress::Outdated) => bail!(migration::OUTDATED_MESSAGE),
             Some(Progress::Served(pause)) => {
                 say(&format!(
                     "the new cluster serves; writes were paused for {:.1} s",
@@ -126,11 +127,11 @@ async fn await_member(flags: &[String]) -> Result<ExitCode> {
                 ));
                 return Ok(ExitCode::SUCCESS);
             }
-            Some(Progress::Prepared) if !has_reported => {
+            Some(Progress::Prepared(_)) if !has_reported => {
                 has_reported = true;
                 say("waiting until the new cluster serves; start its members, and stop etcd");
             }
-            Some(Progress::Prepared) => tokio::time::sleep(Duration::from_millis(50)).await,
+            Some(Progress::Prepared(_)) => tokio::time::sleep(Duration::from_millis(50)).await,
         }
     }
 }

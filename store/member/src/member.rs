@@ -220,7 +220,7 @@ async fn serve(
     replace::check_flags(settings)?;
     check_schemes(settings)?;
     tokio::select! {
-        free = migration::await_ports(settings) => free?,
+        free = migration::take_over(settings, &security) => free?,
         _ = stopped.wait_for(|stop| *stop) => return Ok(()),
     }
     let listen_for_clients = || ClientPorts::listen(settings, client_tls.as_ref());

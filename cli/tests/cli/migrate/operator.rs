@@ -188,6 +188,37 @@ fn the_new_member_takes_over_the_ports() {
     assert!(!status.success() && said.contains("cannot listen"), "{said}");
 }
 
+/// A member that waits for etcd's ports does not take over after the migration was cancelled, and
+/// etcd has taken a write.
+#[test]
+fn an_outdated_copy_never_serves() {
+    if !installed_or_skip("etcd", "--version") {
+        return;
+    }
+    let etcd = Cluster::of(Program::etcd(Path::new("etcd")).expect("etcd"), 1);
+    etcd.start_all();
+    etcd.await_ready();
+    let new = Cluster::prepare(1, &[]);
+    let (member, url) = (&new.members[0], &etcd.members[0].peer_url);
+    member.add_flags([
+        format!("--listen-peer-urls={url}"),
+        format!("--initial-advertise-peer-urls={url}"),
+        format!("--initial-cluster={}={url}", member.name),
+    ]);
+    succeeds(migrate(&etcd).args(["--now", "--"]).args(member.flags()));
+    member.start();
+    until("the member waits", || member.log_so_far().contains("waiting for a port that is in use"));
+    etcd.run_client(0, &["alarm", "disarm"]);
+    etcd.members[0].client().put("after", "the copy").expect("etcd takes writes again");
+    assert!(!member.await_exit().success());
+
+    etcd.members[0].kill();
+    let wait = ended(Command::new(SYNOD).args(["migrate", "--wait", "--"]).args(member.flags()));
+    for (status, said) in [member.run_to_the_end("--log-level=warn"), wait] {
+        assert!(!status.success() && said.contains("the migration was cancelled"), "{said}");
+    }
+}
+
 /// etcd refuses a token of Synod at once, and does not wait for the index in it.
 #[test]
 fn etcd_refuses_the_tokens_of_synod() {
