@@ -154,7 +154,7 @@ groups:
           runbook: docs/reference/overload.md#a-full-prefix
       - alert: SynodQuotaNearlyUsed
         expr: |
-          etcd_mvcc_db_total_size_in_bytes{job=~".*(synod|etcd).*"}
+          etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*(synod|etcd).*"}
             / (etcd_server_quota_backend_bytes{job=~".*(synod|etcd).*"} > 0) > 0.9
         for: 10m
         labels: {severity: warning}

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use bytes::{BufMut, Bytes, BytesMut};
 use h2::client::{Connection, SendRequest};
-use h2::{PingPong, SendStream};
+use h2::{Ping, PingPong, SendStream};
 use prost::Message;
 use synod_api::{Method, Shape};
 use synod_net::connect;
@@ -224,6 +224,21 @@ impl Client {
         };
         self.exchange(method, request, has_one_request(method), more, |message| {
             decode(message).map(&mut on)
+        })
+        .await
+    }
+
+    /// Waits until the server has answered a PING. The system accepts connections also for a process
+    /// that is frozen. There is no timeout: the caller must set one.
+    ///
+    /// # Errors
+    /// If the connection fails.
+    pub async fn ping(&mut self) -> Result<()> {
+        self.pings.send_ping(Ping::opaque())?;
+        poll_fn(|context| match self.poll_connection(context) {
+            // Without the type of a call's error, which stands for a failed login here.
+            Some(failure) => Poll::Ready(Err(anyhow!("{failure}"))),
+            None => self.pings.poll_pong(context).map(|pong| Ok(pong.map(drop)?)),
         })
         .await
     }

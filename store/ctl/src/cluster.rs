@@ -71,6 +71,13 @@ pub(super) async fn hash_kv(connection: &Connection, hash: &HashKv) -> Result<Ex
     )
     .await;
     warn_of_several_clusters(&statuses);
+    let members = statuses.iter().map(|(_, status)| status.header.map(|header| header.member_id));
+    if hash.selection.cluster && BTreeSet::from_iter(members).len() < statuses.len() {
+        bail!(
+            "one member answers at the client URLs of several, so not all can be compared; \
+             `synod status --cluster` names them"
+        );
+    }
     let revisions =
         statuses.iter().filter_map(|(_, answer)| Some(answer.header.as_ref()?.revision));
     let Some(revision) = revisions.min() else { return Ok(ExitCode::FAILURE) };

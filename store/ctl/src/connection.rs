@@ -195,7 +195,18 @@ impl Connection {
         let head_start = HEAD_START * (1 + self.overtaken.load(Relaxed));
         let mut head_start = pin!(tokio::time::sleep(head_start));
         let dial = |index: usize| async move {
-            (index, self.dial(&endpoints[index], metadata, limit).await)
+            let endpoint = &endpoints[index];
+            let dialling = async {
+                let mut client = self.dial(endpoint, metadata, limit).await?;
+                // With TLS, the handshake has shown already that the member runs.
+                if endpoints.len() > 1 && !endpoint.tls.unwrap_or(self.prefers_tls) {
+                    let step = format!("the first response of {endpoint}");
+                    synod_net::connect::step(&step, limit, client.ping()).await?;
+                }
+                Ok(client)
+            };
+            let outcome: Result<synod_client::Client> = dialling.await;
+            (index, outcome)
         };
         let mut waiting = 0..endpoints.len();
         let mut dialling = FuturesUnordered::new();

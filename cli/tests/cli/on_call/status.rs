@@ -164,3 +164,28 @@ fn users_do_not_hide_the_cause() {
         status(&["--user=root:secret"]).starts_with("2 of 3 members serve: m2 has no leader\n")
     });
 }
+
+/// The system accepts connections for a frozen member, which must not hide the others.
+#[test]
+fn a_frozen_first_endpoint_is_named() {
+    let cluster = Cluster::start(3, &[]);
+    cluster.members[0].pause();
+    until("the member is named", || {
+        let words = ["status", "--cluster", "--command-timeout=3"];
+        run(&cluster.endpoints(), &words).stdout.starts_with(b"2 of 3 members serve: m0 does not")
+    });
+}
+
+/// Only what counts against the quota is a fault, and not the memory of compacted revisions.
+#[test]
+fn a_compaction_ends_the_fault_of_the_quota() {
+    let cluster = Cluster::start(1, &["--quota-backend-bytes=1MiB"]);
+    let mut client = cluster.members[0].client();
+    for _ in 0..10 {
+        client.put("key", &"x".repeat(100_000)).expect("a put");
+    }
+    await_fault(&cluster, "quota", "m0");
+    let revision = client.put("key", "small").expect("a put");
+    cluster.run_client(0, &["compact", &revision.to_string()]);
+    await_first_line(&cluster, "The member serves\n", 0);
+}

@@ -82,7 +82,7 @@ pub struct MemberReport {
     pub applied: u64,
     /// The revision of its store.
     pub revision: i64,
-    /// The size of its store, in bytes.
+    /// The bytes that count against the quota.
     pub size: u64,
     /// The size that raises the NOSPACE alarm; 0 if there is none.
     pub quota: u64,

@@ -95,7 +95,7 @@ impl Handle {
             term: status.term,
             applied: status.applied,
             revision: store.revision(),
-            size: store.size_held().max(store.size()),
+            size: store.size(),
             quota: store.quota(),
             alarms: alarms.collect(),
             is_disk_full: self.is_disk_full(),
