@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result, anyhow};
+use futures_util::future::select_ok;
+use serde_json::Value;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_client::{Client, transport};
@@ -11,8 +13,10 @@ use synod_front::diagnosis::{AlarmReport, Answer, Diagnosis, MemberReport, Sever
 use synod_front::service::StatusExtension;
 
 use super::address::Endpoint;
+use super::connection::Connection;
 use super::errors::refusal;
 use super::print::{self, Colour};
+use super::style::Format;
 
 /// The time for the second question to a member that has not sent its status.
 const PROBE_MAX: Duration = Duration::from_secs(1);
@@ -43,11 +47,37 @@ pub(super) async fn explain_failure(
 
 /// Makes a call that requires a leader. A member checks that before the login.
 async fn refuses_for_lack_of_a_leader(endpoint: &Endpoint) -> Result<bool> {
-    let (address, _) = transport::connect_any(&endpoint.addresses().await?, PROBE_MAX).await?;
-    let mut client = Client::new(address, transport::open(address).await?).await?;
+    let mut client = connect_without_login(endpoint).await?;
     client.set_metadata(vec![("hasleader".to_owned(), "true".to_owned())]);
     let status = client.call::<pb::StatusResponse>(Method::Status, &pb::StatusRequest {}).await;
     Ok(status.is_err_and(|error| error.to_string().contains("no leader")))
+}
+
+async fn connect_without_login(endpoint: &Endpoint) -> Result<Client> {
+    let (address, _) = transport::connect_any(&endpoint.addresses().await?, PROBE_MAX).await?;
+    Client::new(address, transport::open(address).await?).await
+}
+
+/// Prints the diagnosis that a member gives without a login, which needs a quorum. It lacks the
+/// causes of the faults. Prints nothing if no endpoint has one.
+pub(super) async fn print_without_login(connection: &Connection) {
+    let fetch = async |endpoint| -> Result<(String, Value)> {
+        let (_, body) = connect_without_login(endpoint).await?.get("/dashboard/cluster").await?;
+        let page: Value = serde_json::from_slice(&body)?;
+        Ok((page["headline"].as_str().context("no headline")?.to_owned(), page))
+    };
+    let first = select_ok(connection.endpoints.iter().map(|endpoint| Box::pin(fetch(endpoint))));
+    let Ok(Ok(((headline, page), _))) = tokio::time::timeout(connection.timeout, first).await
+    else {
+        return;
+    };
+    let faults = page["faults"].as_array().into_iter().flatten();
+    let faults = faults.filter_map(|fault| fault["text"].as_str());
+    if connection.format == Format::Json {
+        return faults.for_each(|fault| print::complain(&anyhow!("{fault}")));
+    }
+    print::inked(Colour::Red, headline.as_bytes());
+    faults.for_each(|fault| print::plain(format!("- {fault}").as_bytes()));
 }
 
 /// A member's report. etcd and older releases send none, so theirs is derived from their status.

@@ -15,6 +15,7 @@ use synod_front::service::{StatusExtension, StatusRequestExtension};
 
 use super::address::Endpoint;
 use super::connection::Connection;
+use super::errors::Unserved;
 use super::selection::{EndpointSelection, all_of, ask_each};
 use super::software::Software;
 use super::style::{Format, Style};
@@ -46,7 +47,13 @@ pub(super) async fn run(connection: &Connection, asked: &StatusArgs) -> Result<E
         print_all(connection, found, None).await?;
         return Ok(code);
     }
-    let members = connection.members().await?;
+    let members = connection.members().await;
+    if let Err(error) = &members
+        && let Some(Unserved { was_refused: true, .. }) = error.downcast_ref()
+    {
+        faults::print_without_login(connection).await;
+    }
+    let members = members?;
     let observed = join_all(members.into_iter().map(|member| observe(connection, member))).await;
     let (observations, found): (Vec<_>, Vec<_>) = observed.into_iter().collect::<Result<_>>()?;
     let diagnosis = diagnose(&observations);

@@ -163,6 +163,11 @@ fn users_do_not_hide_the_cause() {
     until("the member is named", || {
         status(&["--user=root:secret"]).starts_with("2 of 3 members serve: m2 has no leader\n")
     });
+    cluster.members[1].kill();
+    until("the outage is explained, although no login is possible", || {
+        let said = status(&["--user=root:secret"]);
+        said.starts_with("0 of 3 members serve: no quorum") && said.contains("m1 does not answer")
+    });
 }
 
 /// The system accepts connections for a frozen member, which must not hide the others.

@@ -175,7 +175,7 @@ const drawHeadline = (states) => {
   let facts;
   if (document.body.dataset.ended) {
     headline = "The demo has ended";
-    facts = "Run `synod demo` again. This page then continues.";
+    facts = "Run `synod demo` again. If it has the same ports, this page then continues.";
   } else if (surveyError) {
     headline = "This browser reaches no member";
     facts = `The cluster may still serve: try \`synod status --cluster\`. The error was: ${surveyError}`;
