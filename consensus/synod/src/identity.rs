@@ -187,6 +187,18 @@ fn with_stored_identity(mut config: Config, file: &NodeFile) -> Result<Config, S
             config.data_dir.display()
         )));
     }
+    // `Config::join` has no ID, so only the address shows that the directory is this node's.
+    let has_moved = config.moved.iter().any(|(id, _)| [config.id, file.id].contains(id));
+    let own = config.own_address()?.authority();
+    let stored = file.known_addresses().get(&file.id).map(Address::authority);
+    if let Some(stored) = stored.filter(|stored| !has_moved && *stored != own) {
+        return Err(StartError::config(format!(
+            "{} belongs to node {} at {stored}, and not to a node at {own}; check the path. If that \
+             node has a new address, give it with `Config::moved`",
+            config.data_dir.display(),
+            file.id
+        )));
+    }
     config.with_identity(file.id, file.founders.clone())
 }
 

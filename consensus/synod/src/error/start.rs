@@ -133,7 +133,8 @@ impl fmt::Display for StartError {
             StartError::DataLost { id, directory } => write!(
                 f,
                 "node {id} has run before, but its data in {} is gone, so it must not vote; remove \
-                 it from the cluster, and add a node with a new ID, or use `auto_replace`",
+                 it from the cluster, and add a node with a new ID, or use `auto_replace` \
+                 without `create_new`",
                 directory.display()
             ),
             StartError::Insecure { address } => write!(

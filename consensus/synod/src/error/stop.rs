@@ -95,10 +95,10 @@ impl Stop {
             _ => "",
         };
         let cause = Cause::text(format!(
-            "{why}. Keep its files: they may hold the only copy of some commands. Put its newest \
-             data directory back; or continue from these files with `force_new_cluster`; or, if \
-             the other nodes have the data, remove it from the cluster, and add a node with a new \
-             ID{other_cause}"
+            "{why}. Keep its files: they may hold the only copy of some commands. If the other nodes \
+             have the data, remove this node from the cluster, and add one with a new ID. Otherwise \
+             put its newest data directory back. Use `force_new_cluster` on these files only if no \
+             other node has the data, because that discards the other nodes' commands{other_cause}"
         ));
         Stop::OtherHistory { peer: why.peer().0, cause }
     }

@@ -132,6 +132,10 @@ async fn a_new_member_gets_the_state_and_the_sessions() {
     assert_eq!(members, Vec::from_iter((2..).zip(site.0[1..].to_vec())));
 
     new.shutdown().await.unwrap();
+    // Its directory is not taken for that of a node at another address.
+    let mistaken = Config::join(site.1.path().join("4"), &site.0[0], &site.0[1..2]);
+    let error = Node::start(mistaken, List::default()).await.err().unwrap().to_string();
+    assert!(error.contains("belongs to node 4 at"), "{error}");
     // An added member's directory also opens with the list of founders.
     let new = Node::start(site.config(4), List::default()).await.unwrap();
     assert_eq!(new.propose_once(first.next(), Command::Push(2)).await, Ok(2));
