@@ -4,15 +4,13 @@
 use std::net::SocketAddr;
 
 use crate::common::shell::Shell;
-use crate::common::{Client, Cluster, Process, eventually, installed_or_skip};
+use crate::common::{Client, Cluster, Process, eventually};
 
 #[test]
 fn a_node_is_tested() {
-    if installed_or_skip("python3", "--version") {
-        let node = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/nodes/unique_ids.py");
-        let load = "-w unique-ids --node-count 1 --time-limit 1 --init-timeout 60";
-        Shell::new().run(&format!("synod test {load} --bin python3 -- -B '{node}' # prints Valid"));
-    }
+    let node = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/nodes/unique_ids.py");
+    let load = "-w unique-ids --node-count 1 --time-limit 1 --init-timeout 60";
+    Shell::new().run(&format!("synod test {load} --bin python3 -- -B '{node}' # prints Valid"));
 }
 
 #[test]
