@@ -211,6 +211,8 @@ def turn_on_tls(operator: Operator) -> None:
     operator.create_peer_secret("db-peers")
     with step("the earlier chart loses the quorum to `tls.peerSecret`, and is rolled back"):
         values = f"tls.peerSecret=db-peers,image.tag={operator.cluster.inputs.current.version}"
+        # The chart refuses this change if it finds the StatefulSet.
+        operator.run("kubectl delete statefulset db --cascade=orphan")
         operator.run(f"helm upgrade db earlier/synod-*.tgz --reuse-values --no-hooks --set {values}")
         # Otherwise the update can stall at the first pod, with the quorum intact.
         operator.run("kubectl delete pod db-0 db-1 --wait=false")

@@ -202,7 +202,7 @@ def upgrade(cluster: Cluster) -> None:
 
     with step("a majority is lost, and the remaining node is restored"):
         second.destroy()
-        first.run(cluster.manual("Backing up"))
+        first.run(cluster.manual("Backing up").replace("snapshot save", "snapshot save --consistency=s"))
         first.run(cluster.manual("Restoring", before=f"MEMBERS={first.name}=https://{first.address}:2380"))
         switch_data(cluster, [first])
         await_members(cluster, [first], current.version)
