@@ -188,7 +188,7 @@ fn with_stored_identity(mut config: Config, file: &NodeFile) -> Result<Config, S
         )));
     }
     // `Config::join` has no ID, so only the address shows that the directory is this node's.
-    let has_moved = config.moved.iter().any(|(id, _)| [config.id, file.id].contains(id));
+    let has_moved = config.new_addresses()?.keys().any(|id| [config.id, file.id].contains(id));
     let own = config.own_address()?.authority();
     let stored = file.known_addresses().get(&file.id).map(Address::authority);
     if let Some(stored) = stored.filter(|stored| !has_moved && *stored != own) {

@@ -20,6 +20,8 @@ use super::style::Format;
 
 /// The time for the second question to a member that has not sent its status.
 const PROBE_MAX: Duration = Duration::from_secs(1);
+/// The time for a member's own diagnosis, which waits several seconds for its silent peers.
+const SURVEY_MAX: Duration = Duration::from_secs(10);
 
 /// What a failed request for a member's status says about that member. With users, the request
 /// needs a login, which a member cannot check if it is cut off or behind.
@@ -67,8 +69,7 @@ pub(super) async fn print_without_login(connection: &Connection) {
         Ok((page["headline"].as_str().context("no headline")?.to_owned(), page))
     };
     let first = select_ok(connection.endpoints.iter().map(|endpoint| Box::pin(fetch(endpoint))));
-    let Ok(Ok(((headline, page), _))) = tokio::time::timeout(connection.timeout, first).await
-    else {
+    let Ok(Ok(((headline, page), _))) = tokio::time::timeout(SURVEY_MAX, first).await else {
         return;
     };
     let faults = page["faults"].as_array().into_iter().flatten();
