@@ -113,7 +113,8 @@ fn times_and_users_need_no_replay() {
     }
     assert!(cluster.members[0].terminate().success());
     // Changed bytes in the base show only when it is downloaded.
-    let backup = fs::read_dir(directory.path().join("bucket")).expect("a bucket").flatten().next();
+    let entries = fs::read_dir(directory.path().join("bucket")).expect("a bucket");
+    let backup = entries.flatten().find(|entry| entry.path().is_dir());
     let parts = fs::read_dir(backup.expect("a backup").path().join("parts")).expect("parts");
     for part in parts.flatten().map(|base| base.path().join("000000")) {
         let mut bytes = fs::read(&part).expect("a part");
