@@ -174,7 +174,7 @@ impl Process {
         let instance = (program.open)(&last.map(|last| last.files).unwrap_or_default());
         let mut instance =
             instance.unwrap_or_else(|error| panic!("{name} cannot open its files: {error}"));
-        // The other runs stand for a cluster that still has a member of 0.6.
+        // The other runs stand for a cluster that still has an older member.
         if !run.setup.seed.is_multiple_of(3) {
             instance.enable_guards();
         }

@@ -1,4 +1,4 @@
-//! The *guards*: three checks whose data a member of release 0.6 cannot read.
+//! The *guards*: three checks whose data an older member cannot read.
 //!
 //! - A request whose client may have been forgotten is not applied.
 //! - Snapshots keep a checksum of each client's last command.

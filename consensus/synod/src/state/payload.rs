@@ -36,7 +36,7 @@ pub(crate) enum Header {
     Mark(u64),
     /// `count` commands in the named format follow, each after its optional request ID and its
     /// length. They need the feature level `level`. The `issued` number of each request ID comes
-    /// after the last command, where a member of 0.6 ignores it.
+    /// after the last command, where an older member ignores it.
     Group {
         level: u64,
         count: u32,
@@ -200,7 +200,7 @@ fn skip_commands(mut rest: &[u8], count: usize) -> &[u8] {
 mod tests {
     use super::*;
 
-    /// Logs store these bytes, and a member of 0.6 reads all but the last two.
+    /// Logs store these bytes, and an older member reads all but the last two.
     #[test]
     fn the_encoding_of_a_group_never_changes() {
         let id = |client, issued| Some(RequestId { client, sequence: 2, issued });

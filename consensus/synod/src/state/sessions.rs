@@ -178,7 +178,7 @@ mod tests {
         assert_eq!((new_client(2), new_client(sessions.recorded())), (Ok(None), Ok(None)));
         assert_eq!(new_client(sessions.recorded() + 1), Err(Error::Expired));
 
-        // A member of 0.6 applies the request, so every member must.
+        // An older member applies the request, so every member must.
         sessions.has_guards = false;
         assert_eq!(status(&sessions, id(1, 1, 1), 0), Ok(None));
     }
