@@ -12,34 +12,32 @@ from .register import Part
 INDEX = "docs/evidence/README.md"
 HEAD = """# Evidence
 
-This page lists what Synod claims, and the last result of each check and [benchmark](#benchmarks). **A result belongs to the commit beside it**, and says
-nothing about later commits. To test the commit that you have, run [`just prove NAME`](../../tools/prove/README.md) with the name beside the result.
-[The register](../../tools/prove/register.toml) has the scripts, and [the records](results.json) have each check's result and duration."""
+This page lists what Synod claims, with the last result of each check and [benchmark](#benchmarks), and [the command](../../tools/prove/README.md) that repeats it.
+**A result belongs to one commit**, and says nothing about later ones. The records of [the checks](results.json) and [the benchmarks](figures) name those commits, and
+[the register](../../tools/prove/register.toml) has the scripts."""
 CHECKS = """## Checks
 
-A check has passed unless it is marked as failed or not run. A result with several names is their sum.
-Where the gate has a short form of a long check, only the long check's figures are shown."""
+A check has passed unless it is marked as failed or not run. The result of a command with several names is their sum.
+The gate's short form of a long check, `NAME-gate`, is shown only until both have passed."""
 BENCHMARKS = """## Benchmarks
 
 `just prove benchmarks` runs these measurements on [one virtual machine](../figures.md). A benchmark has no goal, and fails only on an error, such as a lost write.
 A result is from one run, unless it gives a number of runs. A figure is the median of all runs and their rounds, with the range in brackets.
-Several commits in one result have the same program. Where only a name is shown, the linked page has the result.
-*Steal* is the highest recorded share of CPU time that the host kept from the machine."""
+The records also have the share of CPU time that the host kept from the machine."""
 
 
 def commits(runs: list[Run]) -> str:
     return ", ".join(dict.fromkeys(f"`{run.commit}`" for run in runs))
 
 
-def claim(parts: list[Part]) -> str:
-    """The claim and the limit that these parts share, and links to their pages."""
-    sentences = [parts[0].claim]
-    if parts[0].limit:
-        sentences.append(f"Limit: {parts[0].limit}")
-    for page in dict.fromkeys(page for part in parts for page in [*part.pages, part.section]):
-        if page.endswith(".md"):
-            sentences.append(f"[{Path(page).name}]({os.path.relpath(page, Path(INDEX).parent)})")
-    return " ".join(sentences)
+def claim(part: Part) -> str:
+    return f"{part.claim} Limit: {part.limit}" if part.limit else part.claim
+
+
+def links(parts: list[Part]) -> list[str]:
+    """Links to the pages that have the parts' tables."""
+    pages = dict.fromkeys(page for part in parts for page in [*part.pages, part.section] if page.endswith(".md"))
+    return [f"[{Path(page).name}]({os.path.relpath(page, Path(INDEX).parent)})" for page in pages]
 
 
 def result(part: Part, runs: list[Run], computed: dict[str, str]) -> str:
@@ -50,6 +48,8 @@ def result(part: Part, runs: list[Run], computed: dict[str, str]) -> str:
     if part.section_has_result:
         words = ""
     sentences = [words.removesuffix(".") + "."] if words else []
+    if len(runs) > 1:
+        sentences.append(f"({len(runs)} runs)")
     failures = [run.failure for run in runs if run.failure]
     if failures:
         share = f" in {len(failures)} of {len(runs)} runs" if len(runs) > 1 else ""
@@ -61,53 +61,36 @@ def names(parts: list[Part]) -> str:
     return ", ".join(f"`{part.name}`" for part in parts)
 
 
-def source(parts: list[Part], records: Records) -> str:
-    """The names of parts that ran on the same commits, with those commits."""
-    runs = [run for part in parts for run in records[part.name]]
-    details = [commits(runs)]
-    if len(runs) > len(parts):
-        details.append(f"{len(runs)} runs")
-    if stolen := [run.stolen_percent for run in runs if run.stolen_percent]:
-        details.append(f"steal {max(stolen):g}%")
-    return f"{names(parts)} ({', '.join(details)})"
-
-
-def sources(parts: list[Part], records: Records) -> str:
-    by_commit: dict[str, list[Part]] = {}
-    for part in parts:
-        by_commit.setdefault(commits(records[part.name]), []).append(part)
-    return "; ".join(source(group, records) for group in by_commit.values())
-
-
-def cell(parts: list[Part], records: Records, computed: dict[str, str]) -> str:
-    """The results of parts that share a claim and a tier. Only checks that passed are summed, so no sum hides a failure."""
+def result_lines(parts: list[Part], records: Records, computed: dict[str, str]) -> list[tuple[list[Part], str]]:
+    """The results of parts that share a claim and a tier, each with its parts. Only checks that passed are summed, so no sum hides a failure."""
     ran = [part for part in parts if records[part.name]]
     results = {part.name: result(part, records[part.name], computed) for part in ran}
     summed = [part for part in ran if not part.is_benchmark and not records[part.name][-1].failure]
     total = sum_texts([results[part.name] for part in summed])
-    if total is None:
-        summed = []
 
-    lines = [f"{results[part.name]} {source([part], records)}".lstrip() for part in ran if part not in summed]
-    if summed:
-        lines.append(f"{total} {sources(summed, records)}")
+    lines = [([part], results[part.name]) for part in ran if total is None or part not in summed]
+    if total is not None:
+        lines.append((summed, total))
     if missing := [part for part in parts if part not in ran]:
-        lines.append(f"**Not run yet:** {names(missing)}")
-    return "<br>".join(lines)
+        lines.append((missing, "**Not run yet.**"))
+    return lines
 
 
 def has_passed(parts: list[Part], records: Records) -> bool:
     return bool(parts) and all(records[part.name] and not records[part.name][-1].failure for part in parts)
 
 
-def claim_result(parts: list[Part], records: Records, computed: dict[str, str]) -> str:
-    """The results of the parts that share a claim: those of the gate, and then the others."""
+def row(parts: list[Part], records: Records, computed: dict[str, str]) -> list[str]:
+    """The claim that these parts share, their results, and their command. The gate's results come first."""
     gate = [part for part in parts if part.tier == "gate"]
     others = [part for part in parts if part.tier != "gate"]
     # The gate runs a sample of the long check, so its figures add nothing if both have passed.
     if has_passed(gate, records) and has_passed(others, records):
-        return f"{cell(others, records, computed)}; {sources(gate, records)}"
-    return "<br>".join(cell(group, records, computed) for group in (gate, others) if group)
+        gate = []
+    lines = [*result_lines(gate, records, computed), *result_lines(others, records, computed)]
+    results = lines[0][1] if len(lines) == 1 else "<br>".join(f"{names(owners)}: {words}" for owners, words in lines)
+    command = " ".join(part.name for part in [*gate, *others])
+    return [claim(parts[0]), " ".join([results, *links(parts)]).strip(), f"`just prove {command}`"]
 
 
 def topic_table(parts: list[Part], records: Records, computed: dict[str, str]) -> str:
@@ -116,10 +99,8 @@ def topic_table(parts: list[Part], records: Records, computed: dict[str, str]) -
     for part in parts:
         by_claim.setdefault((part.claim, part.limit), []).append(part)
 
-    rows = [["measurement" if parts[0].is_benchmark else "claim", "result"]]
-    for group in by_claim.values():
-        rows.append([claim(group), claim_result(group, records, computed)])
-    return markup.table(rows)
+    header = ["measurement" if parts[0].is_benchmark else "claim", "result", "command"]
+    return markup.table([header, *(row(group, records, computed) for group in by_claim.values())])
 
 
 def topics(parts: list[Part], records: Records, computed: dict[str, str]) -> list[str]:

@@ -46,6 +46,10 @@ def part(name: str, command: str = "echo got 7", **keys: object) -> str:
     return "[[part]]\n" + "".join(f"{key} = {toml(value)}\n" for key, value in table.items())
 
 
+def command_cell(names: str) -> str:
+    return f"| `just prove {names}` |"
+
+
 class RunnerTest(unittest.TestCase):
     def setUp(self) -> None:
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
@@ -95,7 +99,7 @@ class RunnerTest(unittest.TestCase):
         self.assertEqual(self.prove(0, "long"), ["a"])
         self.assertEqual(self.prove(0), ["a", "b"])
         self.assertEqual(self.prove(0, "benchmarks"), ["c"])
-        self.assertRegex(self.read(INDEX), r"\| It got 1,000 apples\. `a` \(`\w+`\); `a-gate` \(`\w+`\) \|")
+        self.assertIn(f"| It got 1,000 apples. {command_cell('a')}", self.read(INDEX))
         self.assertIn("| got 1000 | x |", self.read(PAGE))
 
     def test_a_later_commit_changes_no_record_and_no_page(self) -> None:
@@ -110,7 +114,9 @@ class RunnerTest(unittest.TestCase):
         self.assertIn(f"All results belong to commit `{first}`", self.read(INDEX))
 
         self.assertEqual(self.prove(0, "b"), ["b"])
-        self.assertRegex(self.read(INDEX), rf"(?s)2 different commits.*`a` \(`{first}`.*`b` \(`{second}`")
+        self.assertIn("2 different commits", self.read(INDEX))
+        commits = {name: runs[-1]["commit"] for name, runs in json.loads(self.read(CHECKS)).items()}
+        self.assertEqual((commits["a"], commits["b"]), (first, second))
 
     def test_documentation_may_be_committed_during_a_run(self) -> None:
         first = self.commit(part("a", "echo got 1 | tee README.md; git commit -qam Edit"), part("b"))
@@ -127,7 +133,7 @@ class RunnerTest(unittest.TestCase):
         self.prove(0, "a", RATE="60")
         self.assertRegex(self.read(PAGE), r"(?s)^head .*\| put \| got 60 \(50 to 344\) \|.* 3 runs .* tail$")
         self.assertIn("| It got 60 (50 to 344) apples.", self.read(INDEX))
-        self.assertIn(", 3 runs", self.read(INDEX))
+        self.assertIn("(3 runs)", self.read(INDEX))
 
         self.write("main.rs", "")
         self.commit()
@@ -286,14 +292,15 @@ class RunnerTest(unittest.TestCase):
     def test_a_sum_hides_no_failure_and_no_missing_run(self) -> None:
         self.commit(part("a", "echo got 2"), part("b", "echo got 3"), part("c", "echo got 7; false"), part("d"))
         self.prove(1, "a", "b", "c")
-        row = r"\*\*Failed:\*\* exit status 1.*`c` .*It got 5 apples\. `a`, `b` .*\*\*Not run yet:\*\* `d` \|"
+        row = r"`c`: \*\*Failed:\*\* exit status 1.*<br>`a`, `b`: It got 5 apples\.<br>`d`: \*\*Not run yet\.\*\* \|"
         self.assertRegex(self.read(INDEX), row)
+        self.assertIn(command_cell("a b c d"), self.read(INDEX))
 
     def test_a_long_check_hides_no_failure_of_the_gate(self) -> None:
         self.commit(part("a", "echo got {size}; test {size} = 1000", tier="long", size=1000, gate={"size": 10}))
         self.prove(0, "long")
         self.prove(1)
-        self.assertRegex(self.read(INDEX), r"\*\*Failed:\*\* exit status 1.*`a-gate`.*It got 1,000 apples")
+        self.assertRegex(self.read(INDEX), r"`a-gate`: \*\*Failed:\*\* exit status 1.*<br>`a`: It got 1,000 apples")
 
     def test_an_outdated_table_returns_with_the_next_run(self) -> None:
         self.write(PAGE, "<!-- generated: a --><!-- end of a -->")
