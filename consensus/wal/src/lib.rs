@@ -75,6 +75,7 @@ mod raw;
 #[cfg(unix)]
 mod real;
 pub mod recover;
+mod reserve;
 mod retired;
 mod salvage;
 mod scrub;
@@ -89,7 +90,7 @@ pub use checkpoint::{BATCH_BYTES_MAX, RECORD_BYTES_MAX, Superseded};
 pub use disk::{Access, Disk, DiskFile, Entry, EntryKind, Space};
 pub use error::{Damage, LogError, is_full, is_media_error};
 pub use log::{Log, LogOptions, OnDamage, Statistics};
-pub use names::{has_log, log_bytes_on, snapshot_bytes_on, snapshots_on};
+pub use names::{RESERVE, has_log, log_bytes_on, snapshot_bytes_on, snapshots_on};
 pub use outlined::OutlinedLog;
 pub use raw::RawFile;
 #[cfg(unix)]

@@ -39,6 +39,8 @@ synod_core::thread_mutants! {
     /// Mistakes the zeros before a damaged mark for a torn end, and drops the damaged batch after
     /// it.
     LogGapIsTorn,
+    /// A start on a full volume fails, because it frees no room for its segment.
+    RestartNeedsRoom,
     /// A direct write overwrites the earlier batches in its first page with the wrong bytes.
     DirectWriteLosesPage,
     /// A direct write fills its last page with leftovers of its buffer, instead of zeros.

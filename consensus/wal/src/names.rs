@@ -5,6 +5,7 @@
 //! log-0000000000000007         segment 7 of the log
 //! snapshot-00000000000003e8    the state after delivery 1000
 //! outline                      what the log holds, without the commands
+//! log.reserve, data.reserve    zeros, which a start on a full volume deletes
 //! *.tmp                        an incomplete file; deleted when the directory is opened
 //! ```
 //!
@@ -17,6 +18,11 @@ use crate::error::LogError;
 
 /// The suffix of an incomplete file; it is renamed once it is complete and durable.
 pub(crate) const TEMPORARY: &str = ".tmp";
+
+/// The file that keeps room for a start on a full volume. It lies beside the segments.
+pub const RESERVE: &str = "log.reserve";
+/// The same for the other files, if the log is on a volume of its own.
+pub(crate) const DATA_RESERVE: &str = "data.reserve";
 
 pub(crate) fn segment(number: u64) -> String {
     format!("log-{number:016x}")

@@ -10,6 +10,7 @@ use crate::error::{LogError, is_media_error};
 use crate::log::{Log, LogOptions, OnDamage};
 use crate::names;
 use crate::recover::{LastSegment, Recovery, recover};
+use crate::reserve;
 use crate::salvage::recover_or_salvage;
 use crate::segment::Identity;
 use crate::snapshot_file::SnapshotFile;
@@ -47,6 +48,7 @@ impl Log {
             OnDamage::Salvage => recover_or_salvage(&disk, identity, options.synced_before, ahead)?,
         };
         remove_obsolete(&*disk, &found.obsolete)?;
+        reserve::release_if_needed(&*disk, options.segment_bytes_first);
         let mut log =
             Log::new(disk, identity, options, &found.recovery, found.segments, found.next);
         // The previous process may have been killed between a rename and its sync of the directory.
@@ -59,6 +61,8 @@ impl Log {
             None if log.is_damaged() => {}
             None => log.start_segment(0)?,
         }
+        // Only now: later, a volume that is nearly full needs its room to free more.
+        reserve::replenish(&*log.disk, options.segment_bytes_first);
         Ok((log, found.recovery))
     }
 

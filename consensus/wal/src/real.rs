@@ -148,7 +148,7 @@ impl RealDisk {
     /// The directory that a file is in.
     fn home(&self, name: &str) -> &RealDisk {
         match &self.log {
-            Some(log) if is_segment(name) => log,
+            Some(log) if is_segment(name) || name == crate::names::RESERVE => log,
             _ => self,
         }
     }

@@ -4,7 +4,7 @@ use super::{SimDisk, State};
 use crate::Space;
 
 fn is_log(name: &str) -> bool {
-    name.starts_with("log-")
+    name.starts_with("log-") || name == crate::names::RESERVE
 }
 
 impl SimDisk {

@@ -69,6 +69,7 @@ fn read_only() {
     assert!(matches!(RealDisk::read_only(directory.path()), Err(LogError::InUse { .. })));
     drop(running);
     std::fs::remove_file(directory.path().join("lock")).unwrap();
+    std::fs::remove_file(directory.path().join(synod_wal::RESERVE)).unwrap();
     let disk = Arc::new(RealDisk::read_only(directory.path()).unwrap());
     assert!(!Log::examine(disk.clone(), IDENTITY).unwrap().0.fresh);
     let [segment] = &disk.list().unwrap()[..] else { panic!("a file was added") };

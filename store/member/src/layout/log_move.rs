@@ -56,6 +56,8 @@ pub(crate) fn run(from: &Path, to: &Path) -> Result<(), DataDirError> {
         fs::remove_file(&path).map_err(failed("removing", &path))?;
         sync_parent(&path)?;
     }
+    // The log makes a new reserve on its own volume.
+    _ = fs::remove_file(from.join(synod_wal::RESERVE));
     tracing::info!(wal_dir = %to.display(), "moved the log");
     Ok(())
 }
