@@ -343,8 +343,11 @@ impl<P: Protocol> Output<P> {
 pub struct Retention {
     /// Entries after this position are needed.
     pub after: Index,
-    /// Beyond this many bytes of entries, another snapshot is cheaper.
+    /// Beyond this many bytes of entries, another snapshot is cheaper, or memory is short.
     pub bytes: usize,
+    /// If set, a leader takes no proposals while it holds this many bytes of entries. The limit
+    /// rises with the peer's progress, so that writes slow down to what the peer can follow.
+    pub pace_bytes: Option<usize>,
 }
 
 /// Where snapshots of the state are taken.

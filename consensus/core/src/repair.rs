@@ -70,7 +70,8 @@ pub struct Terms {
 pub struct Inference {
     /// Promises that contradict none that the replica may have made.
     pub promises: Bytes,
-    /// The peers whose logs, taken together, have all that the replica may have acknowledged.
+    /// The peers whose logs, taken together, have all that the replica may have acknowledged. If the
+    /// promises admit a loss, the replica may name itself, for the part of its log that is intact.
     pub sources: Vec<NodeId>,
 }
 

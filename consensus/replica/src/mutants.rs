@@ -53,4 +53,6 @@ synod_core::thread_mutants! {
     /// After all volumes were put back, each older copy continues from its own log, and not from
     /// the newest copy.
     RepairKeepsOwnCopy,
+    /// The damaged primary of an asynchronous pair waits for a failover, which needs its own vote.
+    RepairAwaitsFailover,
 }

@@ -43,11 +43,31 @@ pub struct TransferLimits {
     pub chunk_bytes: usize,
     /// The shortest time after which a transfer without progress sends again.
     pub patience: Duration,
+    /// The bytes of entries that may stay in memory for a peer that is receiving a snapshot. If more
+    /// than half of that is written meanwhile, the peer gets a second snapshot, and writes slow down
+    /// until it has caught up.
+    pub retained_bytes_max: usize,
+}
+
+/// How far a transfer to a peer has come.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Progress {
+    pub(crate) to: NodeId,
+    /// The position of the snapshot.
+    pub(crate) at: Index,
+    /// The size of the snapshot.
+    pub(crate) bytes: u64,
+    /// The bytes that the peer has confirmed.
+    pub(crate) held: u64,
 }
 
 impl Default for TransferLimits {
     fn default() -> Self {
-        TransferLimits { chunk_bytes: 256 << 10, patience: Duration::from_secs(1) }
+        TransferLimits {
+            chunk_bytes: 256 << 10,
+            patience: Duration::from_secs(1),
+            retained_bytes_max: usize::MAX,
+        }
     }
 }
 
@@ -198,11 +218,11 @@ impl Transfers {
         self.outgoing.insert(to, outgoing);
     }
 
-    /// The receivers, each with the position and the size of its snapshot.
-    pub(crate) fn in_progress(&self) -> impl Iterator<Item = (NodeId, Index, u64)> {
-        self.outgoing.iter().map(|(to, Outgoing { snapshot, opening, .. })| {
+    /// The transfers to peers.
+    pub(crate) fn in_progress(&self) -> impl Iterator<Item = Progress> {
+        self.outgoing.iter().map(|(to, Outgoing { snapshot, opening, held, .. })| {
             let bytes_min = if opening.is_some() { UNOPENED_BYTES } else { 0 };
-            (*to, snapshot.at, snapshot.bytes.max(bytes_min))
+            Progress { to: *to, at: snapshot.at, bytes: snapshot.bytes.max(bytes_min), held: *held }
         })
     }
 
@@ -448,7 +468,7 @@ mod tests {
     }
 
     fn transfers() -> Transfers {
-        Transfers::new(TransferLimits { chunk_bytes: 1, patience: Duration::from_secs(1) }, 0)
+        Transfers::new(TransferLimits { chunk_bytes: 1, ..TransferLimits::default() }, 0)
     }
 
     /// A peer without disk space gets the next snapshot after 1, 2, 4, 8 and 8 seconds, however

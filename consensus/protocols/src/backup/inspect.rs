@@ -30,12 +30,6 @@ impl PrimaryBackup {
         &self.view
     }
 
-    /// The next view, if this replica has accepted one.
-    #[must_use]
-    pub fn accepted_view(&self) -> Option<&View> {
-        self.register.accepted.as_ref().map(|(_, view)| &**view)
-    }
-
     /// The entries in memory, by ascending position.
     pub fn entries(&self) -> impl Iterator<Item = (Index, &Entry)> {
         self.log.after(self.log.base().index)

@@ -81,7 +81,7 @@ impl LeaderBased for PrimaryBackup {
     }
 
     fn is_busy(&self) -> bool {
-        self.log.bytes() >= self.options.backlog_bytes_max.saturating_add(self.snapshots.reserve())
+        self.log.bytes() >= self.snapshots.busy_bytes(self.options.backlog_bytes_max)
     }
 
     fn send_round(&mut self, out: &mut Output<Self>) {

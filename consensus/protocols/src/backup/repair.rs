@@ -51,6 +51,35 @@ impl Promises {
     fn number(&self) -> u64 {
         self.view.as_ref().map_or(0, |view| view.number.0)
     }
+
+    /// Of two voters, neither decides a view without the other. So the damaged voter `me` cannot wait
+    /// for a takeover, but it can decide the next view alone: it will never accept a different one.
+    ///
+    /// If `me` may have been the asynchronous primary, this enters a view that reports the loss, and
+    /// returns true. A restarted primary never continues in its view, so an ordinary takeover
+    /// follows, which chooses the longer log.
+    fn decide_in_pair(&mut self, me: NodeId) -> bool {
+        let Some(mut view) = self.view.clone().filter(|view| view.members.voters.len() == 2) else {
+            return false;
+        };
+        if let Some((_, next)) = &self.accepted {
+            // Other members may know more about a view that includes them.
+            if next.members != view.members || ![view.primary, next.primary].contains(&Some(me)) {
+                return false;
+            }
+            // The accepted view may be decided already.
+            view = next.clone();
+        }
+        let may_lose = view.primary == Some(me) && view.replication == Replication::Async;
+        if may_lose {
+            let number = view.number.next();
+            view = Arc::new(View { number, loss: number, ..View::clone(&view) });
+        }
+        if view.number.0 > self.number() {
+            *self = Promises { view: Some(view), ..Promises::default() };
+        }
+        may_lose
+    }
 }
 
 /// Translates the end of a snapshot for the repair. The members come from the view instead.
@@ -165,6 +194,15 @@ fn infer(me: NodeId, own: &Bytes, peers: &PeerPromises) -> Result<Inference, &'s
         if own.view.as_ref().is_none_or(|view| view.contains(*id)) {
             sources.push(*id);
         }
+    }
+    // In a pair, even a peer that has not learned the newest view has the only other log.
+    let in_view = |id: &NodeId| own.view.as_ref().is_some_and(|view| view.contains(*id));
+    let partner = peers.iter().map(|(id, _)| *id).find(|id| *id != me && in_view(id));
+    if let Some(partner) = partner
+        && own.decide_in_pair(me)
+    {
+        let sources = vec![partner, me];
+        return Ok(Inference { promises: own.to_bytes(), sources });
     }
     // An asynchronous primary may have had the only copy of decided writes, and only a takeover
     // without it reports their loss.

@@ -308,7 +308,7 @@ pub(crate) trait Requests: TakesHints {
     }
 
     /// On a follower: repeats requests for a read index that may be lost, and refuses reads that
-    /// have waited for two election timeouts.
+    /// have waited too long.
     fn reads_timeout(&mut self, out: &mut Output<Self>) {
         if self.leads() {
             return;
@@ -317,7 +317,7 @@ pub(crate) trait Requests: TakesHints {
         let timing = self.timing();
         let leader = self.leader();
         let reads = &mut self.clients_mut().reads;
-        reads.give_up(now, timing.read_patience(), out);
+        reads.give_up(now, timing.read_patience(leader.is_some()), out);
         let Some((to, leader)) = leader else { return };
         let numbers = reads.late_requests(leader, now, timing.read_retry());
         self.ask_for_indices(to, &numbers, out);
@@ -330,7 +330,11 @@ pub(crate) trait Requests: TakesHints {
         }
         let timing = self.timing();
         let has_leader = self.leader().is_some();
-        self.clients().reads.deadline(has_leader, timing.read_retry(), timing.read_patience())
+        self.clients().reads.deadline(
+            has_leader,
+            timing.read_retry(),
+            timing.read_patience(has_leader),
+        )
     }
 
     fn ask_for_indices(&self, leader: NodeId, numbers: &[u64], out: &mut Output<Self>) {

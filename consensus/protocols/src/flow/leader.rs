@@ -286,9 +286,10 @@ impl Timing {
         self.heartbeat * 2
     }
 
-    /// After this time without an answer, a follower refuses its reads.
-    pub(super) fn read_patience(self) -> Duration {
-        self.election_timeout * 2
+    /// After this time without an answer, a follower refuses its reads. While it hears from a
+    /// leader, the answer may only be late, so it waits as long as a write does.
+    pub(super) fn read_patience(self, has_leader: bool) -> Duration {
+        self.election_timeout * if has_leader { 7 } else { 2 }
     }
 }
 

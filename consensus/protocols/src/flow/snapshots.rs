@@ -172,6 +172,13 @@ impl<E: SnapshotEnd> Snapshots<E> {
         self.retention.map_or(0, |retention| retention.bytes)
     }
 
+    /// The bytes of entries in memory at which a leader takes no proposals. Entries that are kept
+    /// for the receiver of a snapshot get extra room, so that a slow transfer does not block writes.
+    pub(crate) fn busy_bytes(&self, backlog_bytes_max: usize) -> usize {
+        let pace_bytes = self.retention.and_then(|retention| retention.pace_bytes);
+        pace_bytes.unwrap_or(backlog_bytes_max.saturating_add(self.reserve()))
+    }
+
     /// The bytes of delivered entries that may stay in memory for peers that receive a snapshot.
     /// `budget` is the usual limit for delivered entries, in bytes.
     pub(crate) fn retained_max(&self, budget: usize) -> usize {
@@ -264,7 +271,7 @@ mod tests {
         assert_eq!(droppable(&snapshots), 90);
         snapshots.checkpoint_begun();
         assert_eq!(droppable(&snapshots), 99);
-        snapshots.retention = Some(Retention { after: Index(70), bytes: 0 });
+        snapshots.retention = Some(Retention { after: Index(70), bytes: 0, pace_bytes: None });
         assert_eq!(droppable(&snapshots), 70);
     }
 }

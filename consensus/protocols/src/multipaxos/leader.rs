@@ -88,15 +88,12 @@ impl LeaderBased for MultiPaxos {
         self.options.lease_reads && self.has_lease()
     }
 
-    /// Values that are kept for the receiver of a snapshot get extra room, so that a slow transfer
-    /// does not block writes.
     fn is_busy(&self) -> bool {
         let waiting = match &self.part {
             Part::Leader(leading) => leading.waiting_bytes(),
             _ => 0,
         };
-        self.slots.bytes() + waiting
-            >= self.options.backlog_bytes_max.saturating_add(self.snapshots.reserve())
+        self.slots.bytes() + waiting >= self.snapshots.busy_bytes(self.options.backlog_bytes_max)
     }
 
     fn send_round(&mut self, out: &mut Output<Self>) {

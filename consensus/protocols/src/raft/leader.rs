@@ -76,10 +76,8 @@ impl LeaderBased for Raft {
         self.options.lease_reads && self.has_lease()
     }
 
-    /// Entries that are kept for the receiver of a snapshot get extra room, so that a slow transfer
-    /// does not block writes.
     fn is_busy(&self) -> bool {
-        self.log.bytes() >= self.options.backlog_bytes_max.saturating_add(self.snapshots.reserve())
+        self.log.bytes() >= self.snapshots.busy_bytes(self.options.backlog_bytes_max)
     }
 
     fn send_round(&mut self, out: &mut Output<Self>) {

@@ -28,6 +28,21 @@ impl Repair {
         self.merge_outlines(&self.informants()?)
     }
 
+    /// Returns an outline without the entries that no member has, if the protocol lets this replica
+    /// admit their loss by itself. Otherwise only a leader can show that they are gone.
+    pub(super) fn admit_loss(&self) -> Option<Outline> {
+        let needed = self.state_needed()?;
+        let informants = self.informants().ok()?;
+        let outlines = informants.iter().map(|id| (*id, &self.peers[id].inventory.outline));
+        if outlines.clone().any(|(_, outline)| outline.last().1 >= needed) {
+            return None;
+        }
+        let promises: Vec<_> =
+            outlines.map(|(id, outline)| (id, outline.promises.clone())).collect();
+        let inference = (self.rules.infer)(self.me, &self.outline.promises, &promises).ok()?;
+        inference.sources.contains(&self.me).then(|| self.merge_outlines(&informants).ok())?
+    }
+
     /// The newest promises and the most advanced log among these members, which may include this
     /// one.
     pub(super) fn merge_outlines(&self, informants: &[NodeId]) -> Result<Outline, String> {
@@ -38,7 +53,11 @@ impl Repair {
             informants.iter().map(|id| (*id, outline_of(id).promises.clone())).collect();
         let Inference { promises, sources } =
             (self.rules.infer)(self.me, &self.outline.promises, &promises)?;
-        let sources: Vec<&Outline> = sources.iter().map(outline_of).collect();
+        let is_own_source = sources.contains(&self.me) && !informants.contains(&self.me);
+        mutant!(RepairAwaitsFailover => if is_own_source { return Err("no failover".to_owned()) });
+        let intact = if is_own_source { self.intact_part() } else { None };
+        let informed = sources.iter().filter(|id| informants.contains(id)).map(outline_of);
+        let sources: Vec<&Outline> = informed.chain(&intact).collect();
         mutant!(RepairTakesShortestLog => let sources = only_shortest(sources));
         let mut outline = match self.rules.layout {
             Layout::Chain => longest_chain(&self.outline, &sources),
@@ -59,6 +78,15 @@ impl Repair {
             ));
         }
         Ok(outline)
+    }
+
+    /// This replica's log up to its first damaged entry; `None` if the state before it is lost.
+    fn intact_part(&self) -> Option<Outline> {
+        let mut intact = self.has_state().then(|| self.outline.clone())?;
+        if let Some((at, _)) = self.outline.entries().find(|id| !self.values.contains_key(id)) {
+            intact.remove(Layout::Chain, at);
+        }
+        Some(intact)
     }
 
     /// The other voters of all configurations that may still decide.

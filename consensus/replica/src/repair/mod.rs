@@ -385,9 +385,7 @@ impl Repair {
             self.drop_undecided(&inventory);
         }
         self.peers.insert(from, Peer { inventory, round, first_heard });
-        if !self.is_outlined
-            && let Some(outline) = self.choose_outline()
-        {
+        if let Some(outline) = self.choose_outline() {
             let term = |outline| (self.rules.terms)(outline).current;
             assert!(term(&outline) >= term(&self.outline), "a repair takes back no promise");
             assert!(outline.life > self.outline.life, "a repaired replica is a new incarnation");
@@ -399,8 +397,13 @@ impl Repair {
         self.adopt_arrived_snapshot();
     }
 
-    /// Returns the outline to repair the log to, once the peers' answers allow one.
+    /// Returns a new outline to repair the log to, if the peers' answers call for one.
     fn choose_outline(&mut self) -> Option<Outline> {
+        if self.is_outlined {
+            let outline = self.was_complete.then(|| self.admit_loss())??;
+            self.was_complete = false;
+            return Some(outline);
+        }
         if let Ok(outline) = self.infer() {
             // The peers have everything that was committed, so nothing is lost.
             self.older_copy = None;

@@ -506,6 +506,8 @@ impl<M: Machine> Replica<M> {
         // been given.
         self.write_records(world);
         let mut failed_transfers = self.send_messages(now, world);
+        // A transfer that fails at once has shown a lagging peer too.
+        self.retain_for_peers(now);
         failed_transfers.extend(self.advance_transfers(now, world));
         world.io().dispatch();
 

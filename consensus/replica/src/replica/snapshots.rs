@@ -114,7 +114,7 @@ impl Snapshots {
             adopted_by: Lsn::ZERO,
             ahead: None,
             transfers: Transfers::new(limits.transfer, first_transfer),
-            lagging_peers: LaggingPeers::new(limits.transfer.patience),
+            lagging_peers: LaggingPeers::new(limits.transfer),
             incoming: Incoming::new(limits.transfer.patience),
             received: Vec::new(),
             unstaged: 0,
