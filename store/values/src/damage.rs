@@ -67,6 +67,15 @@ impl Values {
             && self.runs.iter().any(|run| is_damaged(run))
     }
 
+    /// Whether a missing or truncated segment still waits for its repair. What a repair has left
+    /// behind counts only if it `awaits_peers`, which have not answered yet.
+    #[must_use]
+    pub fn awaits_lost_file(&self, awaits_peers: bool) -> bool {
+        let unrepaired = self.runs.iter().filter(|run| awaits_peers || !run.is_remnant);
+        self.has_damage()
+            && unrepaired.filter_map(|run| run.sealed()).any(|run| run.segment.is_lost())
+    }
+
     /// Whether a snapshot names a damaged segment that this state does not need. Until a new
     /// snapshot replaces it, a restart or a transfer may meet the damage.
     #[must_use]

@@ -14,7 +14,7 @@
 //!    to a new segment.
 //! 3. **A segment is deleted only when neither a state in memory nor a snapshot on disk needs it.**
 //!    After a compaction the running store may be done with a segment, but a restart would begin
-//!    from the last snapshot, which still names it.
+//!    from the last snapshot, which still names it. [`Files::empty_replaced`] has one exception.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -467,6 +467,13 @@ impl Files {
         self.known.lock().open_segments().filter(|segment| segment.is_damaged()).cloned().collect()
     }
 
+    /// The damaged segments that no state in memory uses.
+    pub(crate) fn replaced_segments(&self) -> Vec<Arc<Segment>> {
+        let known = self.known.lock();
+        let unused = known.segments.values().filter(|segment| is_unused(segment)).flatten();
+        unused.filter(|segment| segment.is_damaged()).cloned().collect()
+    }
+
     /// Opens all segments, and syncs those of earlier processes, so that a received state can refer
     /// to their blocks. Leaves out a segment if either step fails.
     pub(crate) fn durable_segments(&self) -> BTreeMap<u64, Arc<Segment>> {
@@ -530,6 +537,7 @@ impl Files {
         let mut volume = self.volume.lock();
         volume.stale_bytes = stale + crowding;
         volume.repair_needs_room &= has_damage;
+        volume.awaits_state &= has_damage;
         volume.borrowed_bytes = volume.borrowed_bytes.min(stale);
         // Each failed seal leaves an empty file. If its deletion counted as progress, failing
         // snapshots would follow each other without a pause.

@@ -35,6 +35,10 @@ synod_core::thread_mutants! {
     EmptyFileFreesSpace,
     /// All values of a peer's state are written again, beside the member's own copies.
     ReceivesSecondCopy,
+    /// The intact blocks of a damaged file are written again when a peer's state arrives.
+    ReusesNoDamagedFile,
+    /// A member that waits for a peer's state keeps its replaced files until its next snapshot.
+    ReplacedFilesAwaitSnapshot,
     /// Writes are accepted although the data volume is full, and their values stay in memory.
     IgnoresFullVolume,
     /// A watcher whose queue is full misses what did not fit (etcd 17529).

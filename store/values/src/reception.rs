@@ -2,16 +2,19 @@
 //!
 //! The member's old state stays on the disk until the new one is durable. If both may not fit, the
 //! new state refers to the intact blocks of the old files that hold the same bytes under the same
-//! revision.
+//! revision, even if other blocks of their files are damaged.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
+use synod_core::mutant;
+
+use crate::mutants::Mutant;
 use crate::run::{Block, BlockRun, RunLocation};
-use crate::scan::BlockIndex;
+use crate::scan::{BlockIndex, LoadedBlock};
 use crate::segment::Segment;
-use crate::{Files, Rev, Values};
+use crate::{Files, Rev, Stored, Values};
 
 /// A state that is being received. If the state was not saved, drop it first and the reception
 /// afterwards: the reception then deletes the state's segments.
@@ -82,6 +85,9 @@ impl Reception<'_> {
     pub fn plan_for(&mut self, bytes: u64) -> io::Result<()> {
         let volume = self.files.measure();
         if bytes > volume.rewritable_bytes().saturating_sub(volume.reserve(&self.files.options)) {
+            let has_damage = self.files.numbers().damaged_files > 0;
+            self.files.volume.lock().awaits_state = has_damage;
+            self.files.empty_replaced();
             let segments = self.files.durable_segments();
             let index = BlockIndex::of(self.files.disk.clone())?;
             self.own = Some(ReusableBlocks { index, segments });
@@ -111,7 +117,9 @@ impl Reception<'_> {
         let found = index.blocks_with(value).find_map(|block| {
             let segment = segments.get(&block.location.segment)?;
             // A block beyond the segment's length is readable, but was never synced.
-            let is_usable = !segment.is_damaged() && block.location.range.end <= segment.length();
+            let is_synced = block.location.range.end <= segment.length();
+            let is_usable = is_synced && (!segment.is_damaged() || can_read(segment, block, rev));
+            mutant!(ReusesNoDamagedFile => let is_usable = is_usable && !segment.is_damaged());
             is_usable.then(|| (segment.clone(), block))
         });
         let Some((segment, found)) = found else { return Ok(false) };
@@ -143,7 +151,10 @@ impl Reception<'_> {
     /// that does not continue the run.
     fn end_reused_run(&mut self, values: &mut Values) {
         if let Some(ReusedRun { segment, offset, blocks }) = self.reused.take() {
-            values.adopt(BlockRun::on_disk(RunLocation { segment, offset, blocks: blocks.into() }));
+            // These blocks are intact, so their repair needs neither the log nor a peer.
+            let is_remnant = segment.is_damaged();
+            let run = BlockRun::on_disk(RunLocation { segment, offset, blocks: blocks.into() });
+            values.adopt(if is_remnant { run.into_remnant() } else { run });
         }
     }
 
@@ -155,6 +166,20 @@ impl Reception<'_> {
         self.end_reused_run(values);
         values.seal()
     }
+}
+
+/// Whether the open segment can read a block that a scan has found. It cannot if its file was
+/// replaced, or if it was opened without its dictionary.
+fn can_read(segment: &Arc<Segment>, block: &LoadedBlock, rev: Rev) -> bool {
+    let range = &block.location.range;
+    let stored = Stored {
+        segment: segment.clone(),
+        offset: range.start,
+        bytes: (range.end - range.start) as u32,
+        plain_bytes: block.plain.len() as u32,
+        rev,
+    };
+    stored.load().is_ok()
 }
 
 impl Drop for Reception<'_> {

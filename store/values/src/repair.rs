@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use synod_core::mutant;
@@ -139,6 +140,23 @@ impl Files {
             Extent::DamagedValues
         } else {
             Extent::LastCopies
+        }
+    }
+
+    /// Frees the space of the damaged files that a repair has replaced, if the member waits for a
+    /// peer's state that does not fit. It can then apply nothing, so no snapshot would ever free them.
+    ///
+    /// The last snapshot still names these files. A restart finds them truncated, and repairs them
+    /// from their copies, which are durable.
+    pub fn empty_replaced(&self) {
+        mutant!(ReplacedFilesAwaitSnapshot => return);
+        if !self.volume.lock().awaits_state || !self.has_peers.load(Relaxed) {
+            return;
+        }
+        for segment in self.replaced_segments() {
+            if segment.length() > 0 && segment.file.shrink(0).is_ok() {
+                segment.length.store(0, Relaxed);
+            }
         }
     }
 

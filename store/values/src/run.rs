@@ -91,7 +91,11 @@ impl BlockRun {
         };
         let blocks = run.blocks[first..=last].iter().map(shift).collect();
         let location = RunLocation { segment: run.segment.clone(), offset, blocks };
-        BlockRun { is_remnant: true, ..BlockRun::on_disk(location) }
+        BlockRun::on_disk(location).into_remnant()
+    }
+
+    pub(crate) fn into_remnant(self) -> BlockRun {
+        BlockRun { is_remnant: true, ..self }
     }
 
     pub(crate) fn sealed(&self) -> Option<&RunLocation> {

@@ -50,6 +50,8 @@ pub(crate) struct Segment {
     is_damaged: AtomicBool,
     /// Set with `is_damaged`, and cleared when a repair begins to examine the file.
     is_suspect: AtomicBool,
+    /// Set with `is_damaged` if the whole file or its end was missing when it was opened.
+    is_lost: AtomicBool,
     pub(crate) shared: Arc<Shared>,
 }
 
@@ -82,6 +84,7 @@ impl Segment {
             length: length.into(),
             is_damaged: false.into(),
             is_suspect: false.into(),
+            is_lost: false.into(),
             shared,
         }
     }
@@ -136,7 +139,7 @@ impl Segment {
         let file = file.map_err(|error| with_path(&path, &error))?;
         let length = file.length().map_err(|error| with_path(&path, &error))?;
         let segment = Segment::new(number, path, file, None, length, shared);
-        segment.mark_as_damaged();
+        segment.mark_as_lost();
         Ok(segment)
     }
 
@@ -161,6 +164,15 @@ impl Segment {
     pub(crate) fn mark_as_damaged(&self) {
         self.is_suspect.store(true, Relaxed);
         self.is_damaged.store(true, Relaxed);
+    }
+
+    pub(crate) fn mark_as_lost(&self) {
+        self.is_lost.store(true, Relaxed);
+        self.mark_as_damaged();
+    }
+
+    pub(crate) fn is_lost(&self) -> bool {
+        self.is_lost.load(Relaxed)
     }
 
     /// Whether damage was found since the last call.

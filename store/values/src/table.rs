@@ -178,7 +178,7 @@ fn check_length(files: &Files, segment: &Segment, needed: u64) -> io::Result<()>
     if !segment.is_damaged() {
         tracing::error!(%error, "a file of values is damaged; repairing it from the peers");
     }
-    segment.mark_as_damaged();
+    segment.mark_as_lost();
     segment.length.store(needed, Relaxed);
     Ok(())
 }

@@ -35,6 +35,8 @@ pub(crate) struct Volume {
     pub(crate) repair_needs_room: bool,
     /// Whether a peer's state is being written, which is deleted again if it does not fit.
     pub(crate) is_receiving: bool,
+    /// Whether a peer's state has arrived without room for a second copy, while files were damaged.
+    pub(crate) awaits_state: bool,
 }
 
 impl Volume {

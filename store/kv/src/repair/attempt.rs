@@ -125,7 +125,7 @@ pub(super) struct Attempt {
 impl Attempt {
     pub(super) fn new(view: View, number: u64) -> Attempt {
         Attempt {
-            unfreed_bytes: view.arena.values.unfreed_bytes(),
+            unfreed_bytes: 0,
             view: Arc::new(view),
             number,
             files: None,
@@ -165,6 +165,10 @@ impl Attempt {
     pub(super) fn read_group(&mut self) {
         assert!(self.group.is_empty() && self.rewritten.is_empty(), "the previous group is done");
         let arena = &self.view.arena;
+        if let (None, Some(files)) = (&self.files, arena.values.files()) {
+            files.empty_replaced();
+            self.unfreed_bytes = arena.values.unfreed_bytes();
+        }
         let files = self.files.get_or_insert_with(|| damaged_files(&self.view));
         let Some(DamagedFile { runs, is_suspect, .. }) = files.front_mut() else { return };
         let is_suspect = *is_suspect.get_or_insert_with(|| {
