@@ -100,6 +100,17 @@ pub fn awaits_values(hub: &mut Hub, stream: StreamId, wakers: &Arc<WatchWakers>)
     true
 }
 
+/// What the repair of damaged values has found so far.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RepairOutlook {
+    /// No value is known to lack a copy.
+    Open,
+    /// Some values lack a copy, but a peer has not answered.
+    AwaitsPeers,
+    /// No member has a copy of some values.
+    NoCopy,
+}
+
 /// The replica as the services see it.
 ///
 /// The services use it as a trait object, so that they are compiled once for all backends. Its
@@ -222,6 +233,11 @@ pub trait Backend: Send + Sync + 'static {
     /// Whether this member's writes wait or are refused for lack of disk space.
     fn is_disk_full(&self) -> bool {
         false
+    }
+
+    /// Whether damaged values may still be repaired.
+    fn repair_outlook(&self) -> RepairOutlook {
+        RepairOutlook::NoCopy
     }
 
     /// Whether this member's disk has stopped completing writes.

@@ -16,7 +16,7 @@
 //!    the *general path*, which can serve every request.
 //! 4. `http2/mod.rs` and `service/short.rs`: the *fast path*, on which the most frequent calls get
 //!    the same responses at a lower cost.
-//! 5. `fairness/mod.rs` and `call/budget.rs`: what happens under overload.
+//! 5. `fairness/mod.rs` and `service/room.rs`: what happens under overload.
 //!
 //! # Modules
 //!
@@ -69,6 +69,7 @@ pub mod options;
 pub mod outcome;
 pub mod service;
 pub mod spans;
+mod stalled;
 pub mod status;
 pub mod tls;
 mod websocket;

@@ -32,6 +32,7 @@ use crate::call::origin::Remote;
 use crate::call::stream::poll_once;
 use crate::http::half_close::{EndOfInput, HalfClosable};
 use crate::http::{Front, Scope, date, route};
+use crate::stalled::Impatient;
 use crate::tls::{self, PlainText, Stream};
 use crate::websocket;
 
@@ -295,6 +296,8 @@ async fn serve_http1(
     let upgrade = Mutex::new(None);
     let end = Arc::new(EndOfInput::default());
     let stream = HalfClosable { stream, end: end.clone() };
+    let starving = front.service.clone();
+    let stream = Impatient::new(stream, move || starving.is_starving());
     let service = service_fn(|mut request: Request<Incoming>| {
         request.extensions_mut().insert(remote.clone());
         let is_for_page = request.method().is_safe() && request.body().is_end_stream();

@@ -258,9 +258,9 @@ impl Metrics {
     /// Writes the latencies of operations.
     fn write_operations(&self, page: &mut Page) {
         unlabelled! { page;
-            /// The latency of a sample of Range calls.
+            /// The latency of a sample of Range calls, and of Txn calls that only read.
             histogram "synod_read_duration_seconds" = &self.read_latency;
-            /// The latency of a sample of Put, DeleteRange and Txn calls.
+            /// The latency of a sample of Put and DeleteRange calls, and of Txn calls that write.
             histogram "synod_write_duration_seconds" = &self.write_latency;
         }
         if let Some(handling) = &self.handling {

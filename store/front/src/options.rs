@@ -40,7 +40,19 @@ pub struct Options {
 /// The newest etcd release whose client-visible behaviour is implemented completely.
 pub const ETCD_VERSION: &str = "3.7.4";
 
+/// The budget for clients' buffers without a memory limit.
+const BUFFER_BYTES_MAX: usize = 512 << 20;
+
 impl Options {
+    /// The size of the [budget](synod_kv::budget) for clients' buffers: a quarter of the memory
+    /// limit, but enough for the largest request.
+    #[must_use]
+    pub fn buffer_bytes(&self) -> usize {
+        (self.memory_bytes / 4)
+            .max(self.response_bytes_max().saturating_mul(2))
+            .min(BUFFER_BYTES_MAX)
+    }
+
     /// The bytes that the memory limit allows for a response that is built as a whole. Its pairs are
     /// held several times: as they were read, as protobuf, and as JSON.
     pub(crate) fn response_bytes_max(&self) -> usize {

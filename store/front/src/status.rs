@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use synod_kv::OpError;
+use synod_kv::budget::Exhausted;
 
 /// The gRPC status codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -207,6 +208,12 @@ pub fn no_learner() -> Status {
 #[must_use]
 pub fn mismatched(reply: &synod_kv::op::OpReply) -> Status {
     Status::new(Code::Internal, format!("synod: unexpected reply {reply:?}"))
+}
+
+impl From<Exhausted> for Status {
+    fn from(Exhausted: Exhausted) -> Status {
+        too_many_requests()
+    }
 }
 
 impl From<OpError> for Status {

@@ -47,6 +47,7 @@
 
 mod arena;
 pub mod auth;
+pub mod budget;
 mod by_value;
 mod compare;
 mod copier;

@@ -24,7 +24,7 @@ use synod_kv::op::MemberAttributes;
 use synod_net::{PeerSecurity, TlsPort};
 use synod_node::ForcedRecovery;
 use synod_proxy::testimony::signer::AnswerSigner;
-use synod_replica::{CompactionPolicy, Limits};
+use synod_replica::{CompactionPolicy, Limits, TransferLimits};
 use tokio::runtime;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
@@ -34,6 +34,7 @@ use crate::error::MemberError;
 use crate::identity_file::Membership;
 use crate::layout::{self, LayoutLock};
 use crate::listeners::{check_schemes, listen_all, listen_peers};
+use crate::memory::LogBudget;
 use crate::node::decoding::Decoding;
 use crate::node::machine::SharedMachine;
 use crate::node::service::{StoreService, known_peers};
@@ -175,7 +176,9 @@ const SNAPSHOT_TURN_BYTES: u64 = 16 << 20;
 /// Returns the replica's limits. `place` is the number of founders with a lower ID than this
 /// member.
 fn limits_of(settings: &Settings, place: usize) -> Limits {
+    let memory = LogBudget::within(settings.serving.calls.memory_bytes);
     let default = CompactionPolicy::default();
+    let staggered = default.bytes_min + (place % 3) as u64 * SNAPSHOT_TURN_BYTES;
     let compaction = CompactionPolicy {
         // `--snapshot-count` counts commands, but the policy counts batches. The conversion assumes
         // full batches.
@@ -184,13 +187,13 @@ fn limits_of(settings: &Settings, place: usize) -> Limits {
             .commands
             .div_ceil(Limits::default().batch_commands_max as u64),
         // An explicit size is not staggered: the operator expects the snapshot at that size.
-        bytes_min: settings
-            .snapshots
-            .bytes
-            .unwrap_or(default.bytes_min + (place % 3) as u64 * SNAPSHOT_TURN_BYTES),
+        bytes_min: settings.snapshots.bytes.unwrap_or(staggered.min(memory.unsaved_bytes)),
         ..default
     };
-    Limits { compaction, ..Limits::default() }
+    let transfer =
+        TransferLimits { retained_bytes_max: memory.retained_bytes, ..TransferLimits::default() };
+    let unsynced_bytes_max = Limits::default().unsynced_bytes_max.min(memory.retained_bytes);
+    Limits { compaction, transfer, unsynced_bytes_max, ..Limits::default() }
 }
 
 /// Starts the member, and runs it until it fails or is asked to stop.
@@ -419,6 +422,7 @@ fn new_handle(
         machine.store.clone(),
         founders.collect(),
         security,
+        settings.serving.calls.buffer_bytes(),
     )
 }
 

@@ -9,6 +9,31 @@ pub(crate) fn limit() -> Option<u64> {
     limit_in(Path::new("/sys/fs/cgroup"), &std::fs::read_to_string("/proc/self/cgroup").ok()?)
 }
 
+/// The parts of the memory limit for the log. Clients' buffers get a quarter of the limit, the
+/// backup's journal and unwritten values an eighth each, and the cache of values a sixteenth.
+#[derive(Clone, Copy, Debug)]
+pub struct LogBudget {
+    /// The entries in memory, which wait for the disk or for a peer: a quarter of the limit.
+    pub(crate) retained_bytes: usize,
+    /// The log between two snapshots, which a restart reads: a quarter of the limit.
+    pub(crate) unsaved_bytes: u64,
+}
+
+impl LogBudget {
+    /// `limit` is `usize::MAX` without a memory limit.
+    pub(crate) fn within(limit: usize) -> LogBudget {
+        LogBudget { retained_bytes: limit / 4, unsaved_bytes: limit as u64 / 4 }
+    }
+
+    /// Lowers a protocol's limits for the entries of lagging peers, and for all entries in memory.
+    pub(crate) fn fit(self, log_bytes_max: &mut usize, backlog_bytes_max: &mut usize) {
+        // During a transfer, the protocols keep four times their limit for lagging peers. A peer's
+        // first transfer gets half of `retained_bytes`.
+        *log_bytes_max = (*log_bytes_max).min(self.retained_bytes / 8);
+        *backlog_bytes_max = (*backlog_bytes_max).min(self.retained_bytes / 2);
+    }
+}
+
 /// The lowest limit of the groups that `/proc/self/cgroup` names, and of their parents.
 fn limit_in(root: &Path, groups: &str) -> Option<u64> {
     let of_line = |line: &str| {

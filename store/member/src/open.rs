@@ -17,6 +17,7 @@ use crate::config::Settings;
 use crate::error::{DataDirError, MemberError};
 use crate::identity_file::Membership;
 use crate::layout::{self, Paths, log_move};
+use crate::memory::LogBudget;
 use crate::node::decoding::Decoding;
 use crate::protocol::OptionSources;
 use crate::restore::FIRST;
@@ -71,9 +72,17 @@ pub(crate) fn open(
     let disk = Arc::new(disk);
     #[cfg(test)]
     let disk = crate::cold_reads::gated(disk);
+    let unsealed_bytes_max =
+        Options::default().unsealed_bytes_max.min(settings.serving.calls.memory_bytes as u64 / 8);
     let files = Files::open(
         disk.clone(),
-        Options { cache_bytes, cache_bytes_min, are_linked, ..Options::default() },
+        Options {
+            cache_bytes,
+            cache_bytes_min,
+            are_linked,
+            unsealed_bytes_max,
+            ..Options::default()
+        },
     )
     .map_err(unreadable)?;
     let has_peers = membership.addresses().len() > 1 && state != DirectoryState::Forced;
@@ -200,6 +209,7 @@ pub(crate) fn options_of(
         election_timeout: settings.timing.election_timeout,
         snapshot_commands: settings.snapshots.commands,
         snapshot_bytes: settings.snapshots.bytes,
+        memory: LogBudget::within(settings.serving.calls.memory_bytes),
         data_dir: &settings.data_dir,
         cluster: membership.cluster,
         me: membership.member,

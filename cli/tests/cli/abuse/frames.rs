@@ -190,29 +190,19 @@ fn closed_windows() {
             wire
         })
         .collect();
-    // Two gigabytes were requested. Some connection has been refused: errors need no window.
-    let was_refused = |mut wire: Wire| {
-        // The response to a last call shows that the earlier ones were processed.
+    // Two gigabytes were requested. Most of those calls wait for room, and a small one passes them.
+    for mut wire in greedy {
         let mut out = BytesMut::new();
         put_call(&mut out, 1001, RANGE);
         put_window_update(&mut out, 1001, 1000);
         put_message(&mut out, 1001, &field(1, b"nothing"), flag::END_STREAM);
         wire.send(&out);
-        let mut refused = 0;
-        while let Some(came) = wire.next() {
-            if came.head.kind != kind::HEADERS || !came.head.has(flag::END_STREAM) {
-                continue;
-            }
-            if came.head.stream == 1001 {
-                break;
-            }
-            refused += 1;
-        }
-        refused
-    };
-    let refused: usize = greedy.into_iter().map(was_refused).sum();
-    println!("{refused} of 2000 answers were dropped");
-    assert!(refused > 1000);
+        let has_ended = std::iter::from_fn(|| wire.next()).any(|came| {
+            let head = came.head;
+            head.stream == 1001 && head.kind == kind::HEADERS && head.has(flag::END_STREAM)
+        });
+        assert!(has_ended);
+    }
     good.was_served();
     // 256 MB of responses, and the allocator's overhead.
     victim.has_stood_it(before, 450);

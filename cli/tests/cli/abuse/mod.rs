@@ -6,8 +6,9 @@
 //! is the kernel's peak value of the process, so that no short peak is missed. `resources` has the
 //! limits of file descriptors and of incomplete requests. `secrets` checks what a client learns
 //! without a login. `unread` has clients that send and never read, and `single` requests that cost
-//! far more than their size.
+//! far more than their size. `budget` has many kinds of load at once, under a memory limit.
 
+mod budget;
 mod crowds;
 mod frames;
 mod good;

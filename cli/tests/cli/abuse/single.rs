@@ -126,7 +126,7 @@ fn no_request_exceeds_a_small_memory_limit() {
     let responses = member.http().stream("/v3/watch", requests).expect("a stream").body;
     let lines = responses.lines().map(|line| line.expect("a line"));
     let created = lines.take_while(|line| !line.contains("too many watches")).count();
-    assert_eq!(created, 63, "a quarter of the limit");
+    assert_eq!(created, 31, "an eighth of the limit");
     let put = pb::PutRequest { key: "a".into(), value: long.into(), ..Default::default() };
     assert_eq!(call(member.client, Method::Put, put.encode_to_vec()).0, 0);
     let peak = peak_bytes(&process);

@@ -70,6 +70,8 @@ impl Specimen {
             .flatten()
             .filter_map(|entry| entry.file_name().into_string().ok())
             .filter(|name| name.starts_with(prefix) && name != "wal" && name != "snap")
+            // The reserves hold only zeros, and no start needs them.
+            .filter(|name| !name.ends_with(".reserve"))
             .collect();
         names.sort();
         names.dedup();

@@ -21,6 +21,7 @@ use synod_kv::OpError;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use self::pieces::BackgroundPieces;
+pub(crate) use self::pieces::FULL_BATCH_BYTES;
 use crate::call::clients::Load;
 use crate::call::payload::{Payload, Pieces, put_prefix};
 use crate::call::session;
@@ -140,12 +141,12 @@ impl Body {
         let kind = match payload {
             Payload::Whole(framed) => Kind::Unary(framed.framed()),
             Payload::Parts(parts) => return Body::unary(Payload::Pieces(parts.into())),
-            Payload::Pieces(Pieces { length, pieces, is_from_disk }) => {
+            Payload::Pieces(Pieces { length, pieces, is_from_disk, is_frugal }) => {
                 let mut prefix = BytesMut::new();
                 put_prefix(&mut prefix, length);
                 Kind::Pieces {
                     prefix: Some(prefix.freeze()),
-                    pieces: BackgroundPieces::new(pieces, is_from_disk),
+                    pieces: BackgroundPieces::new(pieces, is_from_disk, is_frugal),
                     missing_bytes: length,
                 }
             }
@@ -160,9 +161,10 @@ impl Body {
     pub fn pieces(
         pieces: impl Iterator<Item = Bytes> + Send + 'static,
         is_from_disk: bool,
+        is_frugal: bool,
         is_complete: Arc<AtomicBool>,
     ) -> Body {
-        let pieces = BackgroundPieces::new(Box::new(pieces), is_from_disk);
+        let pieces = BackgroundPieces::new(Box::new(pieces), is_from_disk, is_frugal);
         Kind::Plain { pieces, is_complete }.into()
     }
 

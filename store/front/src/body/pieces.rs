@@ -20,7 +20,7 @@ type Source = Box<dyn Iterator<Item = Bytes> + Send>;
 /// The size of the first batch.
 const FIRST_BATCH_BYTES: usize = 64 * 1024;
 /// Batches grow to this size.
-const FULL_BATCH_BYTES: usize = 512 * 1024;
+pub(crate) const FULL_BATCH_BYTES: usize = 512 * 1024;
 /// A batch has the size of all earlier batches together, divided by this number.
 const GROWTH_DIVISOR: usize = 2;
 
@@ -31,8 +31,10 @@ pub(super) struct BackgroundPieces {
     source: SourceState,
     /// Whether the source may wait for the disk, and so needs the pool for reading.
     is_from_disk: bool,
-    /// The size of all batches so far.
+    /// The size of all batches so far, which determines that of the next.
     made_bytes: usize,
+    /// Whether batches stay small, and none is made in advance.
+    is_frugal: bool,
 }
 
 enum SourceState {
@@ -50,12 +52,13 @@ struct Batch {
 }
 
 impl BackgroundPieces {
-    pub(super) fn new(source: Source, is_from_disk: bool) -> BackgroundPieces {
+    pub(super) fn new(source: Source, is_from_disk: bool, is_frugal: bool) -> BackgroundPieces {
         BackgroundPieces {
             ready: VecDeque::new(),
             source: SourceState::Idle(source),
             is_from_disk,
             made_bytes: 0,
+            is_frugal,
         }
     }
 
@@ -81,7 +84,9 @@ impl BackgroundPieces {
 
     /// Makes a batch available, and returns the next state of the source.
     fn accept(&mut self, batch: Batch) -> SourceState {
-        self.made_bytes += batch.pieces.iter().map(Bytes::len).sum::<usize>();
+        if !self.is_frugal {
+            self.made_bytes += batch.pieces.iter().map(Bytes::len).sum::<usize>();
+        }
         self.ready = batch.pieces;
         // Only a client that has shown that it reads gets a batch in advance.
         let reads_ahead = self.made_bytes >= FULL_BATCH_BYTES;
@@ -143,7 +148,7 @@ mod tests {
             counted.fetch_add(PIECE_BYTES, SeqCst);
             Bytes::from(vec![number; PIECE_BYTES])
         });
-        let mut pieces = BackgroundPieces::new(Box::new(source), true);
+        let mut pieces = BackgroundPieces::new(Box::new(source), true, false);
         for number in 0..=u8::MAX {
             let piece = poll_fn(|context| pieces.poll_next(context)).await.unwrap();
             assert_eq!(piece[0], number);

@@ -6,11 +6,9 @@
 //! | `payload` | an encoded response |
 //! | `stream` | the requests and responses of a streaming call |
 //! | `completions`, `wakers` | how the node notifies connections and handlers |
-//! | `budget` | the memory that slow clients may hold |
 //! | `origin`, `clients`, `record` | the client of a call, its load, and the request log |
 //! | `durations` | the histogram of request durations |
 
-pub mod budget;
 pub(crate) mod clients;
 pub mod completions;
 pub(crate) mod durations;

@@ -90,6 +90,8 @@ pub struct Pieces {
     pub pieces: Box<dyn Iterator<Item = Bytes> + Send>,
     /// Whether producing the pieces may wait for the disk.
     pub is_from_disk: bool,
+    /// Whether memory is short, so that no piece is produced before it is needed.
+    pub is_frugal: bool,
 }
 
 impl From<Vec<Bytes>> for Pieces {
@@ -98,6 +100,7 @@ impl From<Vec<Bytes>> for Pieces {
             length: parts.iter().map(Bytes::len).sum(),
             pieces: Box::new(parts.into_iter()),
             is_from_disk: false,
+            is_frugal: false,
         }
     }
 }

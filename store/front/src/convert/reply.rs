@@ -327,5 +327,6 @@ pub fn watch(header: &Header, watched: &Watched, events: Vec<Bytes>) -> Payload 
         length: head_len + events_len,
         pieces: Box::new(pieces),
         is_from_disk: false,
+        is_frugal: false,
     })
 }

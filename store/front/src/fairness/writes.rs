@@ -11,8 +11,8 @@ use super::flow::Flow;
 use super::queue::FairQueue;
 use super::window::{Sample, Window, WorkKind};
 
-/// Writes that wait for admission, or one for each connection if that is more; 8 KiB or 8
-/// operations count as one.
+/// Writes that wait for admission, or one for each connection if that is more; 8 operations
+/// count as one, and so do 8 KiB, or less under a memory limit.
 const WAITING_WRITES_MAX: usize = 32_768;
 /// The units of work that take one place in the queue.
 const WORK_PER_SPACE: u32 = 8;
@@ -101,6 +101,8 @@ pub struct Admission<T> {
     waiting: usize,
     /// Whether a write has waited for [`STANDING_WAIT`] since the queue was last empty.
     is_standing: bool,
+    /// The bytes of a write that take one place in the queue.
+    place_bytes: usize,
 }
 
 struct QueuedWrite<T> {
@@ -131,11 +133,19 @@ impl<T> Default for Admission<T> {
             queue: FairQueue::default(),
             waiting: 0,
             is_standing: false,
+            place_bytes: WORK_PER_SPACE as usize * WORK_BYTES,
         }
     }
 }
 
 impl<T> Admission<T> {
+    /// An admission whose waiting writes take at most half of the memory budget for clients' buffers.
+    #[must_use]
+    pub fn within(budget_bytes: usize) -> Admission<T> {
+        let place_bytes = (budget_bytes / 2 / WAITING_WRITES_MAX).max(1);
+        Admission { place_bytes, ..Admission::default() }
+    }
+
     /// Whether a new write may [enter](Admission::enter) without waiting.
     #[must_use]
     pub fn has_room(&self) -> bool {
@@ -189,7 +199,8 @@ impl<T> Admission<T> {
     /// Queues a write. Call [`Admission::decide`] next.
     pub fn wait(&mut self, flow: Flow, cost: Cost, write: T) {
         let queued = QueuedWrite { write, cost, since: Instant::now() };
-        self.queue.push_weighted(flow, queued, cost.work, cost.space);
+        let by_bytes = (cost.work as usize - 1) * WORK_BYTES / self.place_bytes;
+        self.queue.push_weighted(flow, queued, cost.work, cost.space.max(by_bytes as u32));
         self.waiting += 1;
     }
 

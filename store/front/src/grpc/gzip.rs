@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flate2::bufread::MultiGzDecoder;
+use synod_kv::budget::{MemoryBudget, Share};
 use tokio::sync::oneshot;
 
 use crate::background::{self, AT_ONCE_BYTES};
-use crate::call::budget::{MemoryBudget, Share};
 use crate::status::{Code, Status};
 
 /// The decompressor of one call. It works on one message at a time.

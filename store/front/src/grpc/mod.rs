@@ -18,13 +18,13 @@ use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::BodyExt;
 use synod_api::{Method, Shape};
+use synod_kv::budget::Share;
 
 pub(crate) use self::deframe::Deframer;
 use self::deframe::WireMessage;
 use self::gzip::Decompressor;
 use crate::body;
 use crate::body::{Body, GrpcForm, Upload};
-use crate::call::budget::Share;
 use crate::call::completions::ConnectionCall;
 use crate::call::metadata::Metadata;
 use crate::call::payload::Payload;

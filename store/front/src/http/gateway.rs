@@ -17,6 +17,7 @@ use http_body::Frame;
 use http_body_util::BodyExt;
 use prost_reflect::MessageDescriptor;
 use synod_api::{Method, Shape};
+use synod_kv::budget::{MemoryBudget, Share, UNCOUNTED};
 use synod_kv::op::TXN_OPS_MAX;
 use tokio::sync::oneshot;
 
@@ -25,7 +26,6 @@ use super::json_size;
 use super::render::{self, Joiner};
 use crate::background::{AT_ONCE_BYTES, run_if_large, run_short};
 use crate::body::{Body, Form, FrameQueue, Upload};
-use crate::call::budget::Share;
 use crate::call::metadata::Metadata;
 use crate::call::origin::Origin;
 use crate::call::payload::{Payload, Pieces};
@@ -100,7 +100,8 @@ pub(super) async fn serve(
             };
             let form = Box::new(JsonForm {
                 descriptor: method.output(),
-                metrics: service.metrics().clone(),
+                service: service.clone(),
+                budget: service.lines_budget.part(),
             });
             respond(
                 StatusCode::OK,
@@ -142,19 +143,25 @@ async fn unary(
             .map_err(|_| status::deadline_exceeded())??,
     };
     let length = payload.len();
+    let budget = service.answers_budget().clone();
     let body = match payload {
-        Payload::Pieces(pieces) => in_pieces(pieces, method.output()),
+        Payload::Pieces(pieces) => in_pieces(pieces, method.output(), budget),
         complete => {
-            let message = complete.message();
+            let message = counted(&budget, complete.message());
             let writing = move || {
                 let mut json = Vec::new();
                 render::from_protobuf(message, method.output(), &mut json);
-                json
+                counted(&budget, json.into())
             };
             Body::full(run_if_large(length, writing).await?)
         }
     };
     Ok((body, length))
+}
+
+/// Counts a response against the budget until it is sent, unless it is small.
+fn counted(budget: &Arc<MemoryBudget>, bytes: Bytes) -> Bytes {
+    if bytes.len() > UNCOUNTED { budget.count(bytes) } else { bytes }
 }
 
 /// Converts a request to protobuf, unless it has too many parts.
@@ -165,8 +172,8 @@ fn parse(text: &[u8], descriptor: MessageDescriptor, txn_ops_max: usize) -> Resu
 
 /// Renders a large response as JSON piece by piece. Each piece is a valid message with some of the
 /// fields, and its JSON object, without braces, is a part of the whole.
-fn in_pieces(pieces: Pieces, descriptor: MessageDescriptor) -> Body {
-    let Pieces { length: mut lacking, mut pieces, is_from_disk } = pieces;
+fn in_pieces(pieces: Pieces, descriptor: MessageDescriptor, budget: Arc<MemoryBudget>) -> Body {
+    let Pieces { length: mut lacking, mut pieces, is_from_disk, is_frugal } = pieces;
     let mut joiner = Joiner::default();
     let is_complete = Arc::new(AtomicBool::new(false));
     let has_ended = is_complete.clone();
@@ -189,9 +196,9 @@ fn in_pieces(pieces: Pieces, descriptor: MessageDescriptor) -> Body {
                 joiner.end(&mut out);
             }
         }
-        Some(out.into())
+        Some(budget.count(out.into()))
     });
-    Body::pieces(json, is_from_disk, is_complete)
+    Body::pieces(json, is_from_disk, is_frugal, is_complete)
 }
 
 /// Reads the complete body, and counts its memory in `share`. Fails if it exceeds `body_max` bytes
@@ -264,8 +271,10 @@ fn respond(code: StatusCode, body: Body) -> Response<Body> {
 
 /// Encodes a stream as one line of JSON per message.
 struct JsonForm {
-    metrics: Arc<Metrics>,
+    service: Arc<Service>,
     descriptor: MessageDescriptor,
+    /// Counts this stream's lines until they are sent.
+    budget: Arc<MemoryBudget>,
 }
 
 impl Form for JsonForm {
@@ -275,19 +284,40 @@ impl Form for JsonForm {
         frames: &mut FrameQueue,
     ) -> Option<oneshot::Receiver<Bytes>> {
         let descriptor = self.descriptor.clone();
+        let counter = self.budget.clone();
         let length = payload.len();
-        self.metrics.sent_bytes.fetch_add(length as u64, Relaxed);
+        self.service.metrics().sent_bytes.fetch_add(length as u64, Relaxed);
         let writing = move || {
             let mut line = b"{\"result\":".to_vec();
             render::from_protobuf(payload.message(), descriptor, &mut line);
             line.extend_from_slice(b"}\n");
-            Bytes::from(line)
+            line.shrink_to_fit();
+            counter.count(line.into())
         };
-        if length > AT_ONCE_BYTES {
-            return Some(run_short(writing));
+        // A client that has taken all its lines gets a short one even if the budget is used up.
+        let is_short = length <= AT_ONCE_BYTES;
+        let has_room = |budget: &MemoryBudget| budget.room() > 0 || budget.is_unused();
+        if is_short && has_room(&self.budget) {
+            frames.push_back(Frame::data(writing()));
+            return None;
         }
-        frames.push_back(Frame::data(writing()));
-        None
+        // Many streams may share one large event, so each line waits for its own room.
+        let (service, budget) = (self.service.clone(), self.budget.clone());
+        let (mut sender, receiver) = oneshot::channel();
+        tokio::spawn(async move {
+            let mut share = budget.share();
+            // Keys and values grow by a third as base64.
+            let bytes = (length + length / 2).min(budget.bytes_max() / 2);
+            let is_ready = || if is_short { has_room(&budget) } else { share.set(bytes).is_ok() };
+            tokio::select! {
+                () = service.starve_until(is_ready) => {}
+                () = sender.closed() => return,
+            }
+            if let Ok(line) = run_short(writing).await {
+                _ = sender.send(line);
+            }
+        });
+        Some(receiver)
     }
 
     fn end(&mut self, result: &Result<(), Status>, frames: &mut FrameQueue) {

@@ -1,9 +1,9 @@
 //! Responses: splits them into pieces, which wait in their streams for flow control.
 //!
 //! A small unary response that fits into the flow control windows is sent at once and never queued.
-//! Queued data counts against a budget for all connections (`call::budget`). When more than half of
+//! Queued data counts against a budget for all connections (`synod_kv::budget`). When more than half of
 //! it is used, the budget is *tight*, and bodies are read one piece at a time. When it is
-//! exhausted, a response is dropped with an error to its client.
+//! exhausted, a response that was built as a whole is dropped with an error to its client.
 //!
 //! A call on the *fast path* delivers its response as one message. A request on the *general path*
 //! delivers headers, and a body that is polled for frames.
@@ -50,6 +50,7 @@ impl Connection {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         match answer {
             Ok(pieces @ Payload::Pieces(_)) => {
+                stream.activity.is_counted_at_source = true;
                 self.output.push(stream, Piece::GrpcHead);
                 stream.source.body = Some(Box::new(Body::unary(pieces)));
             }
@@ -98,6 +99,7 @@ impl Connection {
         self.output.push(stream, Piece::Fields { status, fields: Box::new(head.headers), is_last });
         stream.activity.last_read = self.ticks;
         stream.activity.is_endless = body.is_endless();
+        stream.activity.is_counted_at_source = body.is_endless();
         stream.source.body = if is_last { None } else { Some(Box::new(body)) };
         self.output.queue(id, stream);
     }
@@ -123,11 +125,9 @@ impl Connection {
             None => self.output.push(stream, Piece::Data { bytes: Bytes::new(), is_last }),
             Some(Ok(bytes)) => {
                 let reserved = self.answers_share.set(self.output.held() + bytes.len());
-                // An endless stream, such as a watch, is never reset for the budget. It is read in
-                // small pieces, so the number of streams bounds its memory.
-                let is_too_much =
-                    bytes.len() > BODY_WAITING_MAX || self.output.held() > HOARD_BYTES;
-                if reserved.is_err() && !stream.activity.is_endless && is_too_much {
+                // A source that counts its data waits for the budget, so it needs no reset.
+                let is_too_much = bytes.len() > HOARD_BYTES || self.output.held() > HOARD_BYTES;
+                if reserved.is_err() && !stream.activity.is_counted_at_source && is_too_much {
                     self.reset(id, reason::ENHANCE_YOUR_CALM);
                     return;
                 }
@@ -148,6 +148,17 @@ impl Connection {
         }
         stream.source.body = if is_last { None } else { Some(Box::new(body)) };
         self.output.queue(id, stream);
+    }
+
+    /// Resets the streams whose clients have read nothing for a whole tick. Call it while other
+    /// clients wait for the memory that they hold. etcd's clients resume their watches after this error.
+    pub(super) fn evict_stalled_streams(&mut self) {
+        let stalled = self.streams_where(|stream| {
+            !stream.sending.pieces.is_empty() && self.ticks - stream.activity.last_read > 1
+        });
+        for id in stalled {
+            self.reset(id, reason::INTERNAL_ERROR);
+        }
     }
 
     /// Whether some queued data may be sent.
@@ -181,6 +192,10 @@ impl Connection {
                 return false;
             }
         }
+        // The time in which the client had nothing to read does not count as a stall.
+        if stream.sending.pieces.is_empty() {
+            stream.activity.last_read = self.ticks;
+        }
         for bytes in payload.framed() {
             self.output.push(stream, Piece::Data { bytes, is_last: false });
         }
@@ -203,8 +218,8 @@ impl Connection {
         let mut wanted = Vec::new();
         // Data over the budget is bounded in other ways: by the number of streams and the queue of
         // each.
-        let _ = self.answers_share.set(self.output.held());
-        let tight = self.answers_share.is_tight();
+        let fits = self.answers_share.set(self.output.allocated()).is_ok();
+        let tight = !fits || self.answers_share.is_tight();
         self.output.set_tight(tight);
         // A body is polled while fewer bytes than this are queued, so 1 demands an empty queue.
         let enough = if tight { 1 } else { BODY_WAITING_MAX };

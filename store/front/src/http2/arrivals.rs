@@ -13,13 +13,9 @@ use super::request::UnaryCall;
 use crate::call::record::first_key;
 use crate::fairness::FairQueue;
 
-/// Bytes of calls that all connections read ahead, and one connection half of it; further calls
-/// wait in their sockets.
-const READ_AHEAD_BYTES_MAX: usize = 64 << 20;
-
-/// Further bytes of calls that connections with lease renewals read ahead, so that floods of others
-/// cannot stop them.
-const READ_AHEAD_RESERVE_MAX: usize = 16 << 20;
+/// All connections together read ahead the memory budget divided by this, and one connection half of
+/// that; further calls wait in their sockets.
+const READ_AHEAD_SHARE: usize = 8;
 
 /// The estimated bytes of memory for a call and its stream, without message and headers.
 const CALL_BYTES: usize = 512;
@@ -38,11 +34,13 @@ pub(super) struct Arrivals<'a> {
     queue: FairQueue<Arrival>,
     /// The bytes in the queues of all connections, including this one.
     total: &'a AtomicUsize,
+    total_max: usize,
 }
 
 impl<'a> Arrivals<'a> {
-    pub(super) fn new(total: &'a AtomicUsize) -> Arrivals<'a> {
-        Arrivals { queue: FairQueue::default(), total }
+    /// `budget_bytes` is the size of the memory budget for clients' buffers.
+    pub(super) fn new(total: &'a AtomicUsize, budget_bytes: usize) -> Arrivals<'a> {
+        Arrivals { queue: FairQueue::default(), total, total_max: budget_bytes / READ_AHEAD_SHARE }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -52,13 +50,13 @@ impl<'a> Arrivals<'a> {
     /// Whether the connection holds less than is still free, so that a flood leaves room for
     /// others.
     pub(super) fn has_room(&self) -> bool {
-        self.queue.space() + self.total.load(Relaxed) < READ_AHEAD_BYTES_MAX
+        self.queue.space() + self.total.load(Relaxed) < self.total_max
     }
 
     /// As [`Arrivals::has_room`], for a connection that must keep reading because it renews leases.
+    /// It gets a quarter more, so that floods of others cannot stop it.
     pub(super) fn has_room_in_reserve(&self) -> bool {
-        self.queue.space() + self.total.load(Relaxed)
-            < READ_AHEAD_BYTES_MAX + READ_AHEAD_RESERVE_MAX
+        self.queue.space() + self.total.load(Relaxed) < self.total_max + self.total_max / 4
     }
 
     /// Queues a call in the flow of its client and key prefix. A larger call uses up more of that
@@ -112,17 +110,20 @@ mod tests {
         Arrival { stream, call, message: request.encode_to_vec().into(), at: Instant::now() }
     }
 
+    const BUDGET_BYTES: usize = 512 << 20;
+    const READ_AHEAD_BYTES: usize = BUDGET_BYTES / READ_AHEAD_SHARE;
+
     /// Another prefix passes a flood, which leaves room for other connections and returns its own
     /// when it closes.
     #[test]
     fn a_flood_is_bounded_and_passed() {
         let total = AtomicUsize::new(0);
-        let mut arrivals = Arrivals::new(&total);
-        for _ in 0..READ_AHEAD_BYTES_MAX >> 21 {
+        let mut arrivals = Arrivals::new(&total, BUDGET_BYTES);
+        for _ in 0..READ_AHEAD_BYTES >> 21 {
             assert!(arrivals.has_room());
             arrivals.push(put(1, "/events/a", 1 << 20));
         }
-        assert!(!arrivals.has_room() && Arrivals::new(&total).has_room());
+        assert!(!arrivals.has_room() && Arrivals::new(&total, BUDGET_BYTES).has_room());
         arrivals.push(put(3, "/leases/a", 10));
         assert_eq!(arrivals.pop().map(|arrival| arrival.stream), Some(3));
         drop(arrivals);
@@ -133,10 +134,10 @@ mod tests {
     /// within a limit.
     #[test]
     fn renewals_have_a_reserve() {
-        let total = AtomicUsize::new(READ_AHEAD_BYTES_MAX);
-        let mut arrivals = Arrivals::new(&total);
+        let total = AtomicUsize::new(READ_AHEAD_BYTES);
+        let mut arrivals = Arrivals::new(&total, BUDGET_BYTES);
         assert!(!arrivals.has_room() && arrivals.has_room_in_reserve());
-        arrivals.push(put(1, "/events/a", READ_AHEAD_RESERVE_MAX / 2));
+        arrivals.push(put(1, "/events/a", READ_AHEAD_BYTES / 8));
         assert!(!arrivals.has_room_in_reserve());
     }
 }

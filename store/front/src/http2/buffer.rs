@@ -46,6 +46,10 @@ pub(super) struct Buffer {
     /// The last frames, to which more are appended.
     pub(super) bytes: BytesMut,
     is_stuck: bool,
+    /// The largest capacity of `bytes`, which hides the part that was written but keeps its memory.
+    kept_bytes: usize,
+    /// Whether the memory budget is tight, so that the buffer keeps no memory between writes.
+    pub(super) is_tight: bool,
 }
 
 impl Buffer {
@@ -54,8 +58,22 @@ impl Buffer {
         self.parts_bytes + self.bytes.len()
     }
 
+    /// The memory that the buffer keeps beyond the frames in it.
+    pub(super) fn spare_bytes(&self) -> usize {
+        self.kept_bytes.max(self.bytes.capacity()) - self.bytes.len()
+    }
+
+    /// Frees an empty buffer that keeps more than `bytes_max`.
+    pub(super) fn shrink(&mut self, bytes_max: usize) {
+        if self.len() == 0 && self.spare_bytes() > bytes_max {
+            self.bytes = BytesMut::new();
+            self.kept_bytes = 0;
+        }
+    }
+
     /// Appends data without copying it.
     pub(super) fn push_long(&mut self, data: Bytes) {
+        self.kept_bytes = self.kept_bytes.max(self.bytes.capacity());
         self.parts_bytes += self.bytes.len() + data.len();
         self.parts.extend([self.bytes.split().freeze(), data]);
     }
@@ -100,8 +118,12 @@ impl Buffer {
         socket: &mut (impl AsyncWrite + Unpin),
         context: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
+        self.kept_bytes = self.kept_bytes.max(self.bytes.capacity());
         let flushed = self.poll_write(socket, context);
         self.is_stuck = flushed.is_pending();
+        if self.is_tight {
+            self.shrink(0);
+        }
         flushed
     }
 

@@ -22,6 +22,7 @@ use foldhash::fast::FixedState;
 use futures_util::future::{AbortHandle, AbortRegistration};
 use hashbrown::HashMap;
 use synod_http2::frame::{self, FrameHeader, HEAD, flag, kind, reason, setting};
+use synod_kv::budget::{MemoryBudget, Share};
 use tokio::io::{AsyncRead, ReadBuf};
 
 use super::buffer::Buffer;
@@ -32,7 +33,6 @@ use super::request::{FIELDS_MAX, HeaderReader, RequestKind, ResponseHeaders, Una
 use super::resets::Resets;
 use super::stream::{Message, PartialMessage, Piece, RequestState, STREAM_WINDOW, Stream};
 use super::upload::{BytesRead, Upload, UploadBody};
-use crate::call::budget::{MemoryBudget, Share};
 use crate::call::completions::{Completions, ConnectionCall, ReadyStream};
 use crate::call::origin::Remote;
 use crate::call::payload::PREFIX;
@@ -58,7 +58,7 @@ const BLOCK_TICKS_MAX: u32 = 3;
 /// Frames of one header block.
 const BLOCK_PARTS_MAX: u32 = 64;
 /// The time after which a stream is reset if its client reads nothing of a pending response;
-/// watches have no limit.
+/// watches have no limit while there is memory for their events.
 const STALL_TICKS_MAX: u32 = 6;
 /// Bytes of one read from a connection.
 const READ_MAX: usize = 64 * 1024;
@@ -364,7 +364,7 @@ impl Connection {
         }
     }
 
-    fn streams_where(&self, is_wanted: impl Fn(&Stream) -> bool) -> Vec<u32> {
+    pub(super) fn streams_where(&self, is_wanted: impl Fn(&Stream) -> bool) -> Vec<u32> {
         self.streams.iter().filter(|(_, stream)| is_wanted(stream)).map(|(id, _)| *id).collect()
     }
 

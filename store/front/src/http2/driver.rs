@@ -141,7 +141,10 @@ impl<'a> Driver<'a> {
             remote,
             calls: Calls::new(&front.service, connection.completions.clone()),
             connection,
-            arrivals: Arrivals::new(&front.service.read_ahead),
+            arrivals: Arrivals::new(
+                &front.service.read_ahead,
+                front.service.options().buffer_bytes(),
+            ),
             lanes: Lanes::default(),
             is_behind: false,
             turn_request: None,
@@ -223,6 +226,9 @@ impl<'a> Driver<'a> {
         // The second poll registers the waker for the next tick.
         while self.tick.poll_tick(context).is_ready() {
             self.connection.tick()?;
+            if self.front.service.is_starving() {
+                self.connection.evict_stalled_streams();
+            }
             self.calls.shrink();
         }
         let Some(request) = &mut self.turn_request else {

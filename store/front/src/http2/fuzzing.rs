@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::Response;
+use synod_kv::budget::MemoryBudget;
 
 use super::connection::{Connection, Job};
 use super::request::ResponseHeaders;
 use crate::body::Body;
-use crate::call::budget::MemoryBudget;
 use crate::call::payload::Payload;
 use crate::http::Scope;
 use crate::status;

@@ -32,7 +32,7 @@
 //! is polled while flow control allows. *Watch events* bypass their handlers: the connection reads
 //! them from the store.
 //!
-//! Limits exist for header blocks, fields, streams, incomplete requests (`call::budget`), queued
+//! Limits exist for header blocks, fields, streams, incomplete requests (`synod_kv::budget`), queued
 //! responses of one and of all connections, and calls that still run after a reset. A peer that
 //! does not read is not read from either. Priorities, which RFC 9113 deprecates, and server push
 //! are not implemented.

@@ -62,8 +62,6 @@ pub(super) struct Output {
     turns: VecDeque<u32>,
     /// Bytes of response data queued in all streams, and the overhead of those streams.
     pending: usize,
-    /// Whether the memory budget for responses is tight.
-    is_tight: bool,
 }
 
 /// The entries that the server has added to the peer's dynamic HPACK table.
@@ -96,9 +94,16 @@ pub(super) enum WriteOutcome {
     Full,
 }
 
-/// Returns the bytes that a stream with this much queued data counts against the memory budget.
-fn queued_cost(bytes: usize) -> usize {
-    if bytes == 0 { 0 } else { bytes + STREAM_OVERHEAD_BYTES }
+/// Returns the bytes that a stream's queued data counts against the memory budget.
+fn queued_cost(stream: &Stream) -> usize {
+    match stream.sending.bytes {
+        0 => 0,
+        // Short messages are copies, which their source no longer counts.
+        bytes if stream.activity.is_counted_at_source => {
+            bytes.min(LONG_BYTES) + STREAM_OVERHEAD_BYTES
+        }
+        bytes => bytes + STREAM_OVERHEAD_BYTES,
+    }
 }
 
 impl Output {
@@ -113,7 +118,6 @@ impl Output {
             table: Table::Empty,
             turns: VecDeque::new(),
             pending: 0,
-            is_tight: false,
         }
     }
 
@@ -122,17 +126,22 @@ impl Output {
         self.buffer.len() + self.pending
     }
 
-    /// Adapts the buffer limit to whether the memory budget is tight.
+    /// The memory that [`Output::held`] takes, with the buffer's spare capacity.
+    pub(super) fn allocated(&self) -> usize {
+        self.held() + self.buffer.spare_bytes()
+    }
+
+    /// Adapts the buffer to whether the memory budget is tight.
     pub(super) fn set_tight(&mut self, tight: bool) {
-        self.is_tight = tight;
+        self.buffer.is_tight = tight;
     }
 
     /// Queues a piece of a response.
     pub(super) fn push(&mut self, stream: &mut Stream, piece: Piece) {
         if let Piece::Data { bytes, .. } = &piece {
-            self.pending -= queued_cost(stream.sending.bytes);
+            self.pending -= queued_cost(stream);
             stream.sending.bytes += bytes.len();
-            self.pending += queued_cost(stream.sending.bytes);
+            self.pending += queued_cost(stream);
         }
         stream.sending.pieces.push_back(piece);
     }
@@ -140,7 +149,7 @@ impl Output {
     /// Subtracts the queued data of a stream from `pending`. Call it once, when the stream is
     /// removed.
     pub(super) fn forget(&mut self, stream: &Stream) {
-        self.pending -= queued_cost(stream.sending.bytes);
+        self.pending -= queued_cost(stream);
     }
 
     /// The buffer, for control frames.
@@ -150,7 +159,7 @@ impl Output {
 
     /// Whether the buffer is full, so that no further work should be accepted.
     pub(super) fn is_full(&self) -> bool {
-        let max = if self.is_tight {
+        let max = if self.buffer.is_tight {
             WAITING_TIGHT
         } else if self.buffer.is_stuck() {
             WAITING_MAX
@@ -163,9 +172,7 @@ impl Output {
 
     /// Frees memory that an idle connection does not need.
     pub(super) fn shrink(&mut self) {
-        if self.buffer.len() == 0 && self.buffer.bytes.capacity() > IDLE_CAPACITY {
-            self.buffer.bytes = BytesMut::new();
-        }
+        self.buffer.shrink(IDLE_CAPACITY);
     }
 
     /// Handles a WINDOW_UPDATE for the connection; false if the window overflows.
@@ -308,9 +315,9 @@ impl Output {
                         self.put_long_data(id, part, ended);
                     }
                     stream.sending.window -= length as i64;
-                    self.pending -= queued_cost(stream.sending.bytes);
+                    self.pending -= queued_cost(stream);
                     stream.sending.bytes -= length;
-                    self.pending += queued_cost(stream.sending.bytes);
+                    self.pending += queued_cost(stream);
                     had_data = true;
                     if length < whole {
                         return self.outcome_with_data_left(stream);

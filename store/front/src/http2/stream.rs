@@ -11,6 +11,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::future::AbortHandle;
 use http::HeaderMap;
 use synod_http2::frame;
+use synod_kv::budget::Share;
 use synod_kv::watch::StreamId;
 
 use super::receiving::ReceiveWindow;
@@ -18,7 +19,6 @@ use super::request::UnaryCall;
 use super::upload::Upload;
 use super::urgency::Urgency;
 use crate::body::Body;
-use crate::call::budget::Share;
 use crate::call::stream::no_request;
 use crate::grpc::{self, Deframer};
 use crate::status::Status;
@@ -56,6 +56,8 @@ pub(super) struct Activity {
     pub last_read: u32,
     /// Whether the response may stay open indefinitely, so that its client has no read timeout.
     pub is_endless: bool,
+    /// Whether the memory of the response's data counts against the budget at its source.
+    pub is_counted_at_source: bool,
 }
 
 /// Where the rest of a response comes from.
@@ -134,7 +136,8 @@ impl PartialMessage {
             }
             self.message = Some(message.into_plain()?);
         }
-        self.share.set(self.deframer.allocated() + self.message.as_ref().map_or(0, Bytes::len))
+        let bytes = self.deframer.allocated() + self.message.as_ref().map_or(0, Bytes::len);
+        Ok(self.share.set(bytes)?)
     }
 
     /// Returns the message, after the client has closed its side.
@@ -172,7 +175,12 @@ impl Stream {
                 is_queued: false,
             },
             source: ResponseSource::default(),
-            activity: Activity { opened: now, last_read: now, is_endless: false },
+            activity: Activity {
+                opened: now,
+                last_read: now,
+                is_endless: false,
+                is_counted_at_source: false,
+            },
         }
     }
 

@@ -6,11 +6,11 @@ use bytes::{Bytes, BytesMut};
 use synod_api::Method;
 use synod_http2::frame::{self, flag, kind};
 use synod_http2::hpack;
+use synod_kv::budget::MemoryBudget;
 
 use super::connection::{Connection, Job};
 use super::probe::{PROBE, PROBE_BYTES};
 use super::request::ResponseHeaders;
-use crate::call::budget::MemoryBudget;
 use crate::call::payload::Payload;
 use crate::http::Scope;
 

@@ -13,8 +13,7 @@ use bytes::{Bytes, BytesMut};
 use http_body::{Body, Frame, SizeHint};
 use parking_lot::{Mutex, MutexGuard};
 use synod_http2::frame::reason;
-
-use crate::call::budget::Share;
+use synod_kv::budget::Share;
 
 /// The client reset the stream or disconnected.
 #[derive(Debug, thiserror::Error)]

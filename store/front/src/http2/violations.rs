@@ -7,11 +7,11 @@ use synod_http2::frame::flag::{ACK, END_HEADERS, END_STREAM};
 use synod_http2::frame::reason::{FRAME_SIZE_ERROR, PROTOCOL_ERROR, STREAM_CLOSED};
 use synod_http2::frame::{self, FrameHeader, HEAD, flag, kind};
 use synod_http2::hpack;
+use synod_kv::budget::MemoryBudget;
 
 use super::connection::{CONNECTION_WINDOW, Connection};
 use super::request::ResponseHeaders;
 use crate::body::Body;
-use crate::call::budget::MemoryBudget;
 use crate::http::Scope;
 use crate::status;
 

@@ -11,9 +11,11 @@
 //!   in the log, it is too late to refuse it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use synod_api::etcdserverpb as pb;
+use synod_kv::budget::{Share, UNCOUNTED};
 use synod_kv::op::{Content, DeleteRange, Op, OpReply, RangeRequest, Txn, TxnOp};
 use synod_kv::operands::Operands;
 use synod_kv::range::{RangeCursor, StreamPace};
@@ -23,8 +25,9 @@ use synod_kv::{OpError, Store};
 use super::caller::Requester;
 use super::{Service, decode};
 use crate::audit::AuditLine;
+use crate::backend::RepairOutlook;
 use crate::background::{failed, run_if_large, run_long, run_reading};
-use crate::call::budget::Share;
+use crate::body::FULL_BATCH_BYTES;
 use crate::call::metadata::Metadata;
 use crate::call::origin::Origin;
 use crate::call::payload::{self, Framed, Payload, Pieces};
@@ -40,14 +43,19 @@ use crate::status::{self, Code, Status};
 const BREADTH_MAX: usize = 512;
 
 /// A range whose response exceeds this many bytes is broad, however few keys it has.
-const NARROW_BYTES: usize = 1 << 20;
+pub(super) const NARROW_BYTES: usize = 1 << 20;
 
 /// Bytes that the reads of one transaction, or the previous pairs of a deletion, may return, or a
 /// sixteenth of the memory limit if that is less; more is refused before any change.
 const TOGETHER_BYTES_MAX: u64 = 256 << 20;
 
-/// Bytes after which a message of a RangeStream gets no further pair.
-const CHUNK_BYTES_MAX: usize = 16 << 20;
+/// A message of a RangeStream gets no further pair after the budget for responses divided by this.
+const CHUNK_SHARE: usize = 16;
+
+/// A read that meets a damaged value looks for its repair after each such pause.
+const REPAIR_PAUSE: Duration = Duration::from_millis(100);
+/// After so many pauses, such a read fails, so that its client can ask another member.
+const REPAIR_PAUSES_MAX: u32 = 40;
 
 /// For fewer keys than this, the size of a response is not computed in advance.
 const UNCOUNTED_KEYS: usize = 16;
@@ -252,10 +260,14 @@ impl FrozenRange {
     }
 
     /// Returns a response that is encoded while it is sent, so that it is never in memory as a
-    /// whole. The cursor's memory counts in `share` until the response is sent or dropped.
-    fn in_pieces(self, mut share: Share, is_from_disk: bool) -> Result<Payload, Status> {
+    /// whole. `share` is kept until the response is sent or dropped.
+    fn in_pieces(
+        self,
+        share: Share,
+        is_from_disk: bool,
+        is_frugal: bool,
+    ) -> Result<Payload, Status> {
         let FrozenRange { head, tail, mut cursor, bytes } = self;
-        share.set(cursor.held_bytes())?;
         let length = head.len() + tail.len() + bytes;
         if length > ANSWER_BYTES_MAX {
             return Err(status::answer_too_large());
@@ -273,7 +285,17 @@ impl FrozenRange {
             Some(piece.freeze())
         });
         let pieces = Box::new(std::iter::once(head).chain(rest).filter(|piece| !piece.is_empty()));
-        Ok(Payload::Pieces(Pieces { length, pieces, is_from_disk }))
+        Ok(Payload::Pieces(Pieces { length, pieces, is_from_disk, is_frugal }))
+    }
+
+    /// The memory that sending the response in pieces takes: the cursor, the batch of pieces that is
+    /// being sent, and the next one unless the response is frugal.
+    fn bytes_in_flight(&self, is_frugal: bool) -> usize {
+        // A batch ends with the pair that fills it.
+        let pair_bytes = self.bytes / self.cursor.summary().pairs.max(1);
+        let batches =
+            if is_frugal { PIECE_BYTES + pair_bytes } else { 2 * (FULL_BATCH_BYTES + pair_bytes) };
+        self.cursor.held_bytes() + batches.min(self.bytes)
     }
 
     /// Encodes the response in one piece. This may wait for the disk.
@@ -318,17 +340,36 @@ impl Service {
             return Ok(None);
         }
         let mut reply = reply::RangeWriter::new(&self.header(view.revision()));
-        let summary = view.range_within(range, NARROW_BYTES, reply.pairs())?;
-        Ok(summary.map(|summary| reply.finish(&summary)))
+        let summary = view.range_within(range, self.whole_bytes_max(), reply.pairs())?;
+        // A single pair of any size passes the limit. While memory is short, it must wait for room.
+        let fits =
+            |payload: &Payload| payload.len() <= UNCOUNTED || !self.answers_budget.is_tight();
+        Ok(summary.map(|summary| reply.finish(&summary)).filter(fits))
     }
 
-    /// Counts and sorts a range on a background thread, then returns the response, in pieces if it
-    /// is large.
+    /// Reads a range that is large or on the disk. If a value is damaged, the failed read starts a
+    /// repair, and the read waits for that.
     pub(super) async fn read_broad(
         &self,
         who: &Requester,
         range: RangeRequest,
     ) -> Result<Payload, Status> {
+        let is_damaged = |status: &Status| *status == Status::from(OpError::Unreadable);
+        let may_be_repaired = || self.backend.repair_outlook() != RepairOutlook::NoCopy;
+        for _ in 0..REPAIR_PAUSES_MAX {
+            match self.read_frozen(who, range.clone()).await {
+                Err(status) if is_damaged(&status) && may_be_repaired() => {
+                    tokio::time::sleep(REPAIR_PAUSE).await;
+                }
+                result => return result,
+            }
+        }
+        Err(OpError::Unreadable.into())
+    }
+
+    /// Counts and sorts a range on a background thread, then returns the response, in pieces if it
+    /// is large.
+    async fn read_frozen(&self, who: &Requester, range: RangeRequest) -> Result<Payload, Status> {
         // Few at a time: sorting needs memory and CPU. A single key needs neither.
         let turn = if range.range_end.is_empty() {
             None
@@ -341,10 +382,15 @@ impl Service {
         let counting = move || FrozenRange::count(view, &range, &header);
         let broad = if turn.is_some() { run_long(counting).await?? } else { counting()? };
         drop(turn);
-        if broad.bytes <= NARROW_BYTES || broad.cursor.summary().pairs == 1 {
+        let is_one_pair = broad.cursor.summary().pairs == 1 && !self.answers_budget.is_tight();
+        if broad.bytes <= self.whole_bytes_max() || is_one_pair {
+            let _share = self.await_room(broad.bytes).await?;
             return Ok(run_reading(|| broad.whole()).await.map_err(failed)??);
         }
-        broad.in_pieces(self.answers_budget.share(), is_from_disk)
+        // Fast responses get only a quarter of the budget, because their clients may stall.
+        let is_frugal = self.answers_budget.room() < self.answers_budget.bytes_max() / 4 * 3;
+        let share = self.await_room(broad.bytes_in_flight(is_frugal)).await?;
+        broad.in_pieces(share, is_from_disk, is_frugal)
     }
 
     /// Reserves memory for the results of a request's reads, or refuses them before any change. Also
@@ -352,7 +398,6 @@ impl Service {
     async fn reserve(&self, flow: Flow, mut footprint: Footprint) -> Result<Reservation, Status> {
         let read_back = footprint.bytes_read_back();
         let Footprint { reads, compared, .. } = footprint;
-        let mut share = self.answers_budget.share();
         let size_in = |view: &View, reads: &[RangeRequest]| -> u64 {
             reads.iter().map(|range| view.range_bytes(range)).sum()
         };
@@ -362,7 +407,7 @@ impl Service {
             let keys: usize =
                 reads.iter().chain(&compared).map(|range| view.breadth(range, BREADTH_MAX)).sum();
             if keys < UNCOUNTED_KEYS && read_back <= NARROW_BYTES as u64 {
-                return Ok(Reservation { share, is_broad: false });
+                return Ok(Reservation { share: self.answers_budget.share(), is_broad: false });
             }
             if keys < BREADTH_MAX { Some(size_in(view, &reads)) } else { None }
         };
@@ -387,6 +432,7 @@ impl Service {
         if bytes > TOGETHER_BYTES_MAX {
             return Err(status::answer_too_large());
         }
+        let mut share = self.answers_budget.share();
         share.set(bytes as usize)?;
         let is_broad = narrow_bytes.is_none() || share.bytes() > NARROW_BYTES;
         Ok(Reservation { share, is_broad })
@@ -630,7 +676,13 @@ impl Service {
         let mut pace = StreamPace::new(self.options.request_bytes_max);
         loop {
             let pairs_max = pace.pairs();
-            let reading = run_reading(move || read_chunk(cursor, &header, pairs_max));
+            let bytes_max = if self.answers_budget.is_tight() {
+                PIECE_BYTES
+            } else {
+                self.options.request_bytes_max.max(self.answers_budget.bytes_max() / CHUNK_SHARE)
+            };
+            let _share = self.await_room(bytes_max.min(self.options.request_bytes_max)).await?;
+            let reading = run_reading(move || read_chunk(cursor, &header, pairs_max, bytes_max));
             let (chunk, rest) = reading.await.map_err(failed)??;
             pace.sent(chunk.len());
             outbox.send(chunk).await;
@@ -646,9 +698,10 @@ fn read_chunk(
     mut cursor: RangeCursor,
     header: &reply::Header,
     pairs_max: usize,
+    bytes_max: usize,
 ) -> Result<(Payload, Option<RangeCursor>), OpError> {
     let mut pairs = BytesMut::new();
-    cursor.read(pairs_max, CHUNK_BYTES_MAX, &mut pairs)?;
+    cursor.read(pairs_max, bytes_max, &mut pairs)?;
     if cursor.is_done() {
         return Ok((reply::range_chunk(header, pairs, Some(&cursor.summary())), None));
     }

@@ -37,6 +37,7 @@ pub mod probe;
 mod process;
 mod queue;
 mod reflection;
+mod room;
 pub(crate) mod short;
 mod tenants;
 pub mod usage;
@@ -51,6 +52,7 @@ use prost::Message;
 use synod_api::Method;
 use synod_core::Role;
 use synod_kv::OpError;
+use synod_kv::budget::MemoryBudget;
 use synod_kv::op::{Op, OpReply};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -59,7 +61,6 @@ pub use self::levels::{CONFIRMATIONS, says_confirmations};
 pub use self::maintenance::{SECTOR_BYTES, StatusExtension, StatusRequestExtension};
 pub use self::watch::watch_request;
 use crate::backend::Backend;
-use crate::call::budget::{ANSWERS_BYTES_MAX, MemoryBudget, REQUESTS_BYTES_MAX};
 use crate::call::clients::ClientTable;
 use crate::call::metadata::Metadata;
 use crate::call::payload::Payload;
@@ -82,16 +83,22 @@ const BROAD_MAX: usize = 2;
 const BUSY_CONNECTIONS_MAX: usize = 1;
 
 /// All watches together may take the memory limit divided by this.
-const WATCHES_SHARE: usize = 4;
+const WATCHES_SHARE: usize = 8;
 
 /// The services of one member.
 pub struct Service {
     backend: Arc<dyn Backend>,
     options: Options,
     metrics: Arc<Metrics>,
+    // The parts of one budget. Each may take half of it.
     requests_budget: Arc<MemoryBudget>,
     answers_budget: Arc<MemoryBudget>,
-    /// The part of `requests_budget` for all watches, which last, and must leave room for requests.
+    events_budget: Arc<MemoryBudget>,
+    /// For the messages of streams as JSON, which each stream renders for itself.
+    pub(crate) lines_budget: Arc<MemoryBudget>,
+    /// Each task that waits for memory holds a reference.
+    starving: Arc<()>,
+    /// For the watches themselves, with their keys.
     watches_budget: Arc<MemoryBudget>,
     /// The reads in flight.
     reads: ReadAdmission,
@@ -141,8 +148,12 @@ impl Service {
         let gateway_calls = (options.gateway_calls_max as usize).min(Semaphore::MAX_PERMITS);
         let auth_switch = backend.store().read().auth_switch();
         backend.store().write().hub().limit_batches(options.response_bytes_max());
-        let requests_budget = Arc::new(MemoryBudget::new(REQUESTS_BYTES_MAX));
-        let watches_budget = requests_budget.part_up_to(options.memory_bytes / WATCHES_SHARE);
+        let whole = Arc::new(MemoryBudget::new(options.buffer_bytes()));
+        let half = whole.bytes_max() / 2;
+        let [requests_budget, answers_budget, events_budget, lines_budget] =
+            [(); 4].map(|()| whole.part_up_to(half));
+        backend.store().write().hub().use_budget(events_budget.clone());
+        let watches_budget = whole.part_up_to(half.min(options.memory_bytes / WATCHES_SHARE));
         let data_audit = data_audit::DataAudit::new(&backend.store().read());
         let service = Arc::new(Service {
             backend,
@@ -153,7 +164,10 @@ impl Service {
             metrics,
             requests_budget,
             watches_budget,
-            answers_budget: Arc::new(MemoryBudget::new(ANSWERS_BYTES_MAX)),
+            answers_budget,
+            events_budget,
+            lines_budget,
+            starving: Arc::default(),
             reads: ReadAdmission::default(),
             busy_connections: Turns::new(BUSY_CONNECTIONS_MAX),
             read_ahead: AtomicUsize::new(0),

@@ -7,6 +7,7 @@ use synod_api::health::{
 use synod_kv::op::{AlarmKind, Content, RangeRequest};
 
 use super::{Service, decode};
+use crate::backend::RepairOutlook;
 use crate::call::payload::Payload;
 use crate::call::stream::{Inbox, Outbox};
 use crate::outcome::Failure;
@@ -137,8 +138,8 @@ impl Service {
         Ok(())
     }
 
-    /// Checks that this member's disk is neither full nor stalled, and that a read works: after a
-    /// read barrier, if the protocol has them.
+    /// Checks that this member's disk is neither full nor stalled, that it has its files of values,
+    /// and that a read works: after a read barrier, if the protocol has them.
     async fn readable(&self) -> Result<(), Status> {
         // With a full or stalled disk, a follower can still read for a while, but soon falls
         // behind.
@@ -149,6 +150,13 @@ impl Service {
             return Err(Status::new(
                 Code::Unavailable,
                 "synod: the disk of this member has stalled",
+            ));
+        }
+        let awaits_peers = self.backend.repair_outlook() == RepairOutlook::AwaitsPeers;
+        if self.backend.store().read().values().awaits_lost_file(awaits_peers) {
+            return Err(Status::new(
+                Code::Unavailable,
+                "synod: this member has lost files of values, and is fetching them from its peers",
             ));
         }
         match self.backend.read_barrier().await {

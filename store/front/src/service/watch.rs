@@ -16,6 +16,7 @@ use synod_api::etcdserverpb as pb;
 use synod_api::etcdserverpb::watch_create_request::FilterType;
 use synod_api::etcdserverpb::watch_request::RequestUnion;
 use synod_kv::OpError;
+use synod_kv::budget::Share;
 use synod_kv::watch::{
     EventBatch, StreamId, TAKEN_BACK, WatchFlags, WatchOutput, WatchRefusal, WatchRequest,
 };
@@ -23,7 +24,6 @@ use synod_kv::watch::{
 use super::caller::Requester;
 use super::{Service, decode};
 use crate::backend::{HubStream, awaits_values};
-use crate::call::budget::Share;
 use crate::call::completions::ConnectionCall;
 use crate::call::metadata::Metadata;
 use crate::call::payload::{Framed, Payload};
@@ -283,7 +283,7 @@ impl Service {
             None => {}
         }
         // This gives back the memory of watches that have ended, or were not created.
-        share.set(store.hub().watcher_bytes(stream))
+        Ok(share.set(store.hub().watcher_bytes(stream))?)
     }
 
     /// Encodes one response, in fragments if it is large and the client supports them.

@@ -222,11 +222,11 @@ async fn idle_watches_get_progress() {
     }
 }
 
-/// Watches share a quarter of the memory limit. One beyond it is refused alone, and a canceled watch
+/// Watches share an eighth of the memory limit. One beyond it is refused alone, and a canceled watch
 /// makes room.
 #[tokio::test]
 async fn the_keys_of_watches_count_towards_the_memory_budget() {
-    let options = synod_front::service::Options { memory_bytes: 1_000_000, ..Default::default() };
+    let options = synod_front::service::Options { memory_bytes: 2_000_000, ..Default::default() };
     let served = Served::with(options, synod_front::http::Access::new(vec![], vec![])).await;
     let grpc = Grpc::connect(served.address).await;
     let long = create_with(|create| create.key = "k".repeat(100_000).into());

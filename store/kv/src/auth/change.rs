@@ -152,7 +152,14 @@ impl Auth {
         if raises_revision {
             self.state.revision += 1;
         }
-        self.reset_caches();
+        let changed_role = match op {
+            AuthOp::RoleAdd { role }
+            | AuthOp::RoleDelete { role }
+            | AuthOp::RoleGrant { role, .. }
+            | AuthOp::RoleRevoke { role, .. } => Some(role),
+            _ => None,
+        };
+        self.refresh(changed_role);
         Ok(())
     }
 }

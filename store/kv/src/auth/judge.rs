@@ -21,7 +21,7 @@ impl Auth {
     /// A user's permissions, if the user exists.
     fn rights(&self, name: &str) -> Option<&Rights> {
         let user = self.state.users.get(name)?;
-        Some(self.rights.get(name)?.get_or_init(|| Rights::of(user, &self.state)))
+        Some(self.rights.get(&user.roles)?.get_or_init(|| Rights::of(user, &self.state)))
     }
 
     /// Checks a caller's access to an interval of keys.

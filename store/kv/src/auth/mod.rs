@@ -38,12 +38,12 @@ use self::rights::Rights;
 pub use self::rights::Touch;
 pub use self::users::{Access, AuthState, Caller, Permission, ROOT, User};
 
-/// All users and roles, with each user's permissions computed on first use.
+/// All users and roles, with the users' permissions computed on first use.
 #[derive(Clone, Debug, Default)]
 pub struct Auth {
     state: AuthState,
-    /// The permissions of each user, if computed since the last change.
-    rights: BTreeMap<String, OnceLock<Rights>>,
+    /// The permissions of each combination of roles that a user has, if they were computed.
+    rights: BTreeMap<Vec<String>, OnceLock<Rights>>,
     /// A digest of users and roles.
     pub(crate) digest: u64,
 }
@@ -55,7 +55,7 @@ impl From<AuthState> for Auth {
         for user in auth.state.users.values_mut() {
             user.roles.sort_unstable();
         }
-        auth.reset_caches();
+        auth.refresh(None);
         auth
     }
 }
@@ -85,9 +85,16 @@ impl Auth {
         self.state == AuthState::default()
     }
 
-    /// Drops what was computed from the previous state.
-    fn reset_caches(&mut self) {
+    /// Updates what is computed from the state. `changed_role` is the role whose permissions may
+    /// have changed; the rights that do not depend on it are kept.
+    fn refresh(&mut self, changed_role: Option<&String>) {
         self.digest = self.state.digest();
-        self.rights = self.state.users.keys().map(|name| (name.clone(), OnceLock::new())).collect();
+        let mut earlier = std::mem::take(&mut self.rights);
+        earlier.retain(|roles, _| changed_role.is_none_or(|role| !roles.contains(role)));
+        for User { roles, .. } in self.state.users.values() {
+            if !self.rights.contains_key(roles) {
+                self.rights.insert(roles.clone(), earlier.remove(roles).unwrap_or_default());
+            }
+        }
     }
 }

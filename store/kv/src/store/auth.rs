@@ -84,7 +84,11 @@ impl Store {
     /// Applies a change of users and roles, or a login.
     pub(crate) fn change_auth(&mut self, change: &AuthOp) -> Result<OpReply, OpError> {
         let permissions_changed = self.directory.change(change)?;
-        if permissions_changed {
+        let only_adds = matches!(
+            change,
+            AuthOp::UserAdd { .. } | AuthOp::UserGrant { .. } | AuthOp::RoleAdd { .. }
+        );
+        if permissions_changed && !only_adds {
             self.revoke_watchers();
         }
         Ok(OpReply::Done)

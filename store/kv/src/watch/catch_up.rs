@@ -13,6 +13,7 @@ use hashbrown::HashMap;
 use synod_core::mutant;
 
 use super::event::{Batcher, Queued};
+use super::room::Room;
 use super::spans::GroupId;
 use super::stream::WatcherId;
 use super::{Hub, WatchOutput};
@@ -57,6 +58,8 @@ pub(super) struct Pass {
     compacted: i64,
     /// The bytes of events in all batches.
     bytes: usize,
+    /// The bytes of events in the largest batch.
+    largest: usize,
     /// Where a suspended pass continues. No record moves meanwhile: see [`Hub::pins_history`].
     resume_at: Option<HistoryPosition>,
 }
@@ -86,6 +89,7 @@ impl Hub {
     /// Sends events to lagging watchers, reading about `budget` versions; returns true if some
     /// still lag.
     pub(crate) fn catch_up(&mut self, view: &View, budget: usize) -> bool {
+        self.wake_starved();
         let mut left = budget.max(1);
         while left > 0 {
             let Some(versions_read) = self.pass(view, left) else { break };
@@ -97,7 +101,7 @@ impl Hub {
     /// Begins or continues a pass, and returns the number of versions read. Returns `None` if no
     /// watcher can be served now, or if the pass was suspended.
     fn pass(&mut self, view: &View, budget: usize) -> Option<usize> {
-        if !self.is_lagging() {
+        if self.lagging.is_empty() {
             // If a pass is suspended, all its watchers have been canceled.
             self.suspended = None;
             return None;
@@ -122,6 +126,7 @@ impl Hub {
                     from,
                     compacted,
                     bytes: 0,
+                    largest: 0,
                     resume_at: None,
                 }
             }
@@ -167,16 +172,17 @@ impl Hub {
             mutant!(WatchTellsTwice => let next = repeating_next(view, shared.next, reached));
             mutant!(WatchSkips => let next = next + i64::from(reached < view.revision));
             // As in etcd, the header of a lagging watcher's response has the current revision.
+            let room = self.room();
             let batch = if shared.batcher.is_empty() {
                 None
             } else {
-                Some(shared.batcher.finish(view.revision))
+                Some(shared.batcher.finish(view.revision, &self.budget))
             };
             for id in shared.watchers {
                 // The watcher may have been canceled while the pass was suspended.
                 let still_lags = self.lagging.remove(&(shared.next, id));
                 if still_lags {
-                    self.bring_forward(view, id, batch.as_ref(), next);
+                    self.bring_forward(view, id, batch.as_ref(), next, room);
                 }
             }
         }
@@ -242,6 +248,9 @@ impl Hub {
         let mut versions_read = 0;
         let mut versions_of_current = 0;
         let mut encoded_bytes = 0;
+        // While memory is short, a batch must not be much larger than the queue that it is for.
+        let queue_bytes = self.room().queue_bytes;
+        let largest_max = if queue_bytes < self.queue_bytes_max { queue_bytes } else { usize::MAX };
 
         let history = view.arena.history_at(start.rev, start.offset);
         for (at, record) in history.skip_while(|(_, record)| record.main() < from) {
@@ -255,7 +264,8 @@ impl Hub {
                 // revision arrive together. It takes at least one, so that it makes progress.
                 let is_full = is_over_budget
                     || revisions == PASS_REVISIONS_MAX
-                    || encoded_bytes >= PASS_BYTES_MAX;
+                    || encoded_bytes >= PASS_BYTES_MAX
+                    || pass.largest >= largest_max;
                 if is_full && revisions > 0 {
                     reached = current;
                     break;
@@ -310,6 +320,7 @@ impl Hub {
                 shared.batcher.push(&view.arena, record, before);
                 added += shared.batcher.len() - length;
                 pass.bytes += shared.batcher.len() - length;
+                pass.largest = pass.largest.max(shared.batcher.len());
             }
         });
         added
@@ -317,11 +328,18 @@ impl Hub {
 
     /// Queues a watcher's missed events, and moves it to the revision `next`. If its stream is
     /// full, it keeps its revision, and a later pass encodes the events again.
-    fn bring_forward(&mut self, view: &View, id: WatcherId, batch: Option<&Queued>, next: i64) {
+    fn bring_forward(
+        &mut self,
+        view: &View,
+        id: WatcherId,
+        batch: Option<&Queued>,
+        next: i64,
+        room: Room,
+    ) {
         if let Some(batch) = batch {
-            let is_queued = self.try_queue_events(id, batch, next);
+            let is_queued = self.try_queue_events(id, batch, next, room);
             if !is_queued {
-                self.park(id);
+                self.park(id, batch);
                 return;
             }
         }

@@ -7,6 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use synod_core::mutant;
 
 use crate::arena::{Arena, Record};
+use crate::budget::MemoryBudget;
 use crate::copier::Copier;
 use crate::error::OpError;
 use crate::holes::Holes;
@@ -90,6 +91,7 @@ pub struct Queued {
 #[derive(Debug)]
 struct MissingValues {
     holes: Holes,
+    budget: Arc<MemoryBudget>,
     filled: OnceLock<Result<Arc<EventBatch>, OpError>>,
 }
 
@@ -109,6 +111,7 @@ impl Queued {
             let mut bytes = self.batch.bytes.clone();
             let ends = self.batch.ends.clone();
             unread.holes.clone().fill(&mut bytes)?;
+            let bytes = unread.budget.count(bytes);
             Ok(Arc::new(EventBatch { revision: self.batch.revision, bytes, ends }))
         };
         unread.filled.get_or_init(fill).clone()
@@ -185,14 +188,14 @@ impl Batcher {
         self.ends.push(u32::try_from(out.len()).expect("a batch of less than 4 GiB"));
     }
 
-    /// Completes the batch, with `revision` for the response header.
-    pub(super) fn finish(self, revision: i64) -> Queued {
+    /// Completes the batch, with `revision` for the response header, and counts it in `budget`.
+    pub(super) fn finish(self, revision: i64, budget: &Arc<MemoryBudget>) -> Queued {
         let holes = self.copier.finish();
-        let unread =
-            (!holes.is_empty()).then(|| Arc::new(MissingValues { holes, filled: OnceLock::new() }));
-        Queued {
-            batch: Arc::new(EventBatch { revision, bytes: self.bytes.freeze(), ends: self.ends }),
-            unread,
-        }
+        let unread = (!holes.is_empty()).then(|| {
+            Arc::new(MissingValues { holes, budget: budget.clone(), filled: OnceLock::new() })
+        });
+        let capacity = self.bytes.capacity();
+        let bytes = budget.count_as(self.bytes.freeze(), capacity);
+        Queued { batch: Arc::new(EventBatch { revision, bytes, ends: self.ends }), unread }
     }
 }

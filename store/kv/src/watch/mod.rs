@@ -3,8 +3,7 @@
 //! A watcher is *synced* once everything up to the current revision has been queued for it; then
 //! each write is queued as it is applied. Otherwise it *lags*, and `Hub::catch_up` sends it the
 //! history, some revisions at a time. A watcher on a stream with a full queue starts to lag, and is
-//! parked until there is room: it uses at most its queue (bounded by [`WATCH_QUEUE_BYTES_MAX`], and
-//! all queues together by [`WATCH_TOTAL_BYTES_MAX`]), and delays no other watcher.
+//! parked until there is room: it uses at most its queue, and delays no other watcher.
 //!
 //! Watchers with the same range, filters and `prev_kv` option form a group. Events are encoded once
 //! for a group, and its watchers share the bytes.
@@ -25,7 +24,8 @@
 //! | this one | creating watchers; publishing a write to the synced ones |
 //! | `catch_up` | serving lagging watchers from the history |
 //! | `stream`, `event` | a stream's queue, and the encoding of events |
-//! | `spans` | finding the groups that watch a key |
+//! | `room` | how much memory a stream gets, and watchers that wait for it |
+//! | `spans`, `ranges` | finding the groups that watch a key |
 //! | `hold` | watchers that wait for a large deletion |
 //! | `cancel`, `owners` | snapshots, rollbacks and revoked permissions |
 
@@ -34,10 +34,13 @@ mod catch_up;
 mod event;
 mod hold;
 mod owners;
+mod ranges;
+mod room;
 mod spans;
 mod stream;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
@@ -49,6 +52,7 @@ pub use crate::interval::prefix_end;
 use event::Batcher;
 pub use event::{EventBatch, Queued};
 pub use owners::WatchOwner;
+use room::Room;
 use spans::{GroupId, Span, Spans};
 use stream::{Stream, UnreadableEvent, WatcherId};
 pub use stream::{
@@ -56,14 +60,14 @@ pub use stream::{
 };
 
 use crate::arena::Record;
+use crate::budget::MemoryBudget;
 use crate::mutants::Mutant;
 use crate::mvcc::Change;
 use crate::tombstones::DELETED_AT_ONCE_MAX;
 use crate::view::{COMPACTED_NEVER, REVISION_FIRST, View};
 
-/// The bytes of events that wait on all streams together; shared bytes count for each stream.
-/// Beyond it, only streams with an empty queue get more; the others catch up later.
-pub const WATCH_TOTAL_BYTES_MAX: usize = 256 << 20;
+/// The bytes of encoded events, unless [`Hub::use_budget`] is called.
+const EVENTS_BYTES_MAX: usize = 256 << 20;
 
 /// The memory of a watcher without its keys, roughly.
 const WATCHER_BYTES: usize = 256;
@@ -186,8 +190,12 @@ pub struct Hub {
     lagging: BTreeSet<(i64, WatcherId)>,
     /// Streams with messages that were not reported by [`Hub::take_ready`] yet.
     ready: Vec<StreamId>,
-    /// The bytes of events in all queues.
+    /// The bytes of events in all queues; shared bytes count for each stream.
     bytes: usize,
+    /// Counts encoded events, also after they have left their queues.
+    budget: Arc<MemoryBudget>,
+    /// Streams with an empty queue that wait for the budget, each with the bytes that it needs.
+    starved: VecDeque<(StreamId, usize)>,
     /// The ID of the group that was created last.
     next_group: GroupId,
     /// The groups that match a write, each with the position of a matching change. Kept to reuse
@@ -219,6 +227,8 @@ impl Default for Hub {
             lagging: BTreeSet::new(),
             ready: Vec::new(),
             bytes: 0,
+            budget: Arc::new(MemoryBudget::new(EVENTS_BYTES_MAX)),
+            starved: VecDeque::new(),
             next_group: 0,
             concerned: Vec::new(),
             queue_bytes_max: WATCH_QUEUE_BYTES_MAX,
@@ -409,12 +419,8 @@ impl Hub {
         let bytes_before = open.bytes;
         let output = open.pop();
         self.bytes -= bytes_before - open.bytes;
-        // Waits until the queue is half empty, or parked watchers would encode events that do not
-        // fit.
-        if open.bytes < self.queue_bytes_max / 2 && !open.parked.is_empty() {
-            for id in std::mem::take(&mut open.parked) {
-                self.start_lagging(id);
-            }
+        if output.is_some() {
+            self.wake_after_poll(stream, bytes_before);
         }
         match output? {
             Ok(output) => Some(output),
@@ -453,12 +459,6 @@ impl Hub {
         !self.ready.is_empty()
     }
 
-    /// Lowers the limit of [`WATCH_QUEUE_BYTES_MAX`] for each stream: to save memory, and to
-    /// simulate slow clients.
-    pub fn limit_queues(&mut self, bytes_max: usize) {
-        self.queue_bytes_max = bytes_max.min(WATCH_QUEUE_BYTES_MAX);
-    }
-
     /// Limits the bytes of events that are encoded together. The events of one revision cannot be
     /// split, so a watcher that would get more of them is canceled.
     pub fn limit_batches(&mut self, bytes_max: usize) {
@@ -479,17 +479,17 @@ impl Hub {
     /// Whether `Hub::catch_up` has anything to do.
     #[must_use]
     pub fn is_lagging(&self) -> bool {
-        !self.lagging.is_empty()
+        !self.lagging.is_empty() || (!self.starved.is_empty() && self.budget.room() > 0)
     }
 
     /// The number of streams, watchers and lagging watchers, and the size of all queues.
     #[must_use]
     pub fn census(&self) -> WatchCounts {
-        let parked: usize = self.streams.values().map(|stream| stream.parked.len()).sum();
+        let synced: usize = self.groups.values().map(|group| group.synced.len()).sum();
         WatchCounts {
             streams: self.streams.len(),
             watchers: self.watchers.len(),
-            slow_watchers: self.lagging.len() + parked,
+            slow_watchers: self.watchers.len() - synced,
             queued_bytes: self.bytes,
         }
     }
@@ -504,24 +504,17 @@ impl Hub {
 
     /// Queues events for a watcher, and moves it to the revision `next`. Returns false, and changes
     /// nothing, if there is no room.
-    fn try_queue_events(&mut self, id: WatcherId, batch: &Queued, next: i64) -> bool {
+    fn try_queue_events(&mut self, id: WatcherId, batch: &Queued, next: i64, room: Room) -> bool {
         let watcher = self.watchers.get_mut(id).expect("a known watcher");
         let stream = self.streams.get_mut(watcher.stream).expect("a watcher's stream is open");
-        let cost = Stream::cost(batch);
-        // A held watcher's client has had no time to take the large batch that it waited for. So
-        // the largest batch in the queue does not count against the limits.
-        let exempt = if watcher.is_held { stream.largest } else { 0 };
-        let fits = stream.bytes + cost <= self.queue_bytes_max + exempt
-            && self.bytes + cost <= WATCH_TOTAL_BYTES_MAX + exempt;
-        // An empty queue takes any batch. Otherwise a revision above the limit could never be sent.
-        if stream.bytes > 0 && !fits {
+        if !room.admits(stream, batch, watcher.is_held) {
             return false;
         }
         watcher.next = next;
         watcher.was_active = true;
         stream.push_events(watcher.watch_id, watcher.flags.fragment, batch.clone());
         announce(&mut self.ready, watcher.stream, stream);
-        self.bytes += cost;
+        self.bytes += Stream::cost(batch);
         true
     }
 
@@ -553,16 +546,6 @@ impl Hub {
         }
     }
 
-    /// Lets a watcher wait until its stream has room.
-    fn park(&mut self, id: WatcherId) {
-        // A held watcher keeps compacted versions in memory. A client that does not read must not
-        // be able to do that.
-        self.release(id);
-        let watcher = self.watchers.get_mut(id).expect("a known watcher");
-        watcher.state = WatcherState::Parked;
-        self.streams.get_mut(watcher.stream).expect("a watcher's stream is open").parked.push(id);
-    }
-
     /// Removes a watcher from everything but its stream's list of IDs.
     fn remove_watcher(&mut self, id: WatcherId) {
         self.release(id);
@@ -573,14 +556,10 @@ impl Hub {
             stream.watcher_bytes -= watcher.memory_bytes as usize;
         }
         match watcher.state {
-            WatcherState::Synced(_) => {}
+            // The stream's list of parked watchers skips those that are gone.
+            WatcherState::Synced(_) | WatcherState::Parked => {}
             WatcherState::Lagging => {
                 self.lagging.remove(&(watcher.next, id));
-            }
-            WatcherState::Parked => {
-                if let Some(stream) = self.streams.get_mut(watcher.stream) {
-                    stream.parked.retain(|other| *other != id);
-                }
             }
         }
         let group = self.groups.get_mut(&watcher.group).expect("a watcher's group exists");
@@ -634,7 +613,8 @@ impl Hub {
             }
             // As in etcd, there is no response if the filters drop all events.
             if !batcher.is_empty() {
-                self.fan_out(of_group[0].0, &batcher.finish(view.revision));
+                let room = self.room();
+                self.fan_out(of_group[0].0, &batcher.finish(view.revision, &self.budget), room);
             }
         }
         concerned.clear();
@@ -646,7 +626,7 @@ impl Hub {
     }
 
     /// Queues the batch of one write for a group's synced watchers, and parks those without room.
-    fn fan_out(&mut self, group: GroupId, batch: &Queued) {
+    fn fan_out(&mut self, group: GroupId, batch: &Queued, room: Room) {
         // Taking the list out for the loop means one lookup for each watcher and nothing else.
         let synced = self
             .groups
@@ -663,7 +643,7 @@ impl Hub {
             if begins_later {
                 continue;
             }
-            let is_queued = self.try_queue_events(*id, batch, revision + 1);
+            let is_queued = self.try_queue_events(*id, batch, revision + 1, room);
             if !is_queued {
                 slow.push(*id);
             }
@@ -675,7 +655,7 @@ impl Hub {
             self.unsync(id);
             self.watchers[id].next = revision;
             mutant!(WatchLosesWhenFull => self.watchers[id].next += 1);
-            self.park(id);
+            self.park(id, batch);
         }
     }
 

@@ -2,8 +2,8 @@
 //!
 //! Most watchers name one key or a prefix, so these are hashed: a key is looked up itself, and its
 //! prefix of each length that has watchers. Watchers with an open end are sorted by their
-//! beginning, and a key matches all that begin at or before it. The remaining intervals are
-//! searched one by one, as far as they begin at or before the key.
+//! beginning, and a key matches all that begin at or before it. The remaining intervals are in
+//! [`Ranges`].
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -14,6 +14,8 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 
+pub(super) use super::ranges::GroupId;
+use super::ranges::Ranges;
 use crate::interval::{NO_END, prefix_end};
 
 /// The interval of a watcher.
@@ -27,9 +29,6 @@ pub(super) enum Span {
     Range(Bytes, Bytes),
 }
 
-/// A group of watchers.
-pub(super) type GroupId = u32;
-
 type Ids = SmallVec<GroupId, 2>;
 
 /// The groups by their intervals.
@@ -41,7 +40,7 @@ pub(super) struct Spans {
     /// lengths.
     lengths: BTreeMap<usize, usize>,
     froms: BTreeMap<Bytes, Ids>,
-    ranges: BTreeMap<(Bytes, Bytes), Ids>,
+    ranges: Ranges,
 }
 
 impl Span {
@@ -90,7 +89,7 @@ impl Spans {
                 ids
             }
             Span::From(key) => self.froms.entry(key.clone()).or_default(),
-            Span::Range(key, end) => self.ranges.entry((key.clone(), end.clone())).or_default(),
+            Span::Range(key, end) => return self.ranges.insert(key, end, id),
         };
         ids.push(id);
     }
@@ -101,7 +100,7 @@ impl Spans {
             Span::Key(key) => self.keys.get_mut(key),
             Span::Prefix(prefix) => self.prefixes.get_mut(prefix),
             Span::From(key) => self.froms.get_mut(key),
-            Span::Range(key, end) => self.ranges.get_mut(&(key.clone(), end.clone())),
+            Span::Range(key, end) => return self.ranges.remove(key, end, id),
         };
         let ids = ids.expect("what is removed was inserted");
         ids.retain(|other| *other != id);
@@ -111,7 +110,7 @@ impl Spans {
         match span {
             Span::Key(key) => drop(self.keys.remove(key)),
             Span::From(key) => drop(self.froms.remove(key)),
-            Span::Range(key, end) => drop(self.ranges.remove(&(key.clone(), end.clone()))),
+            Span::Range(..) => unreachable!("it was removed above"),
             Span::Prefix(prefix) => {
                 self.prefixes.remove(prefix);
                 let count = self.lengths.get_mut(&prefix.len()).expect("every length is counted");
@@ -139,14 +138,7 @@ impl Spans {
         for (_, ids) in self.froms.range::<[u8], _>(until) {
             ids.iter().copied().for_each(&mut found);
         }
-        for ((start, end), ids) in &self.ranges {
-            if **start > *key {
-                break;
-            }
-            if *key < **end {
-                ids.iter().copied().for_each(&mut found);
-            }
-        }
+        self.ranges.matching(key, found);
     }
 }
 

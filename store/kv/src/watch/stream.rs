@@ -127,7 +127,7 @@ pub const TAKEN_BACK: &str = "synod: a reorganisation or a failover rolled back 
  invalid: read again, then watch from the revision of that read";
 
 /// The bytes of events that wait on a stream before its watchers have to catch up from the history
-/// later. An empty queue accepts a batch of any size.
+/// later. It is less while memory is short.
 pub const WATCH_QUEUE_BYTES_MAX: usize = 1 << 20;
 
 /// Messages other than events that wait on a watch stream; with more, the client's further requests
@@ -136,6 +136,9 @@ pub const WATCH_REPLIES_MAX: usize = 1024;
 
 /// The overhead of a queued message, without its shared bytes.
 const ITEM_BYTES: usize = 64;
+
+/// An empty queue keeps room for at most so many messages.
+const ITEMS_KEPT_MAX: usize = 128;
 
 /// The size up to which queued batches are joined into one response.
 const JOIN_BYTES_MAX: usize = 512 << 10;
@@ -174,8 +177,11 @@ pub(super) struct Stream {
     pub(super) watchers: BTreeMap<i64, WatcherId>,
     /// The memory of the watchers, in bytes.
     pub(super) watcher_bytes: usize,
-    /// Lagging watchers that wait until the queue has room.
-    pub(super) parked: Vec<WatcherId>,
+    /// Lagging watchers that wait for room, each with the cost of its next batch. Some may have been
+    /// canceled since.
+    pub(super) parked: VecDeque<(WatcherId, usize)>,
+    /// Whether the stream is in the hub's list of those that wait for the budget.
+    pub(super) is_starved: bool,
     /// Where the search for a free watcher ID continues.
     next_id: i64,
     /// Whether another thread is reading the values of the stream's next message.
@@ -267,6 +273,9 @@ impl Stream {
             self.queue.pop_front();
             revision = revision.max(batch.revision);
             batches.push(batch);
+        }
+        if self.queue.is_empty() {
+            self.queue.shrink_to(ITEMS_KEPT_MAX);
         }
         Some(Ok(WatchOutput::Events { watch_id, revision, batches, fragment }))
     }

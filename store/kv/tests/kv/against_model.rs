@@ -286,6 +286,10 @@ fn run(seed: u64, steps: u64, value_max: u64) {
     let (keys_at_once, scrub_one_in) = [(usize::MAX, 2), (0, 8), (1, 3)][seed as usize % 3];
     store.limit_keys_at_once(keys_at_once);
     twin.limit_keys_at_once(seed as usize % 2 * 100);
+    // With one seed of four, the budget for events is often used up.
+    if seed % 4 == 1 {
+        store.hub().use_budget(std::sync::Arc::new(synod_kv::budget::MemoryBudget::new(2000)));
+    }
     let mut watching = Watching::default();
     let mut at = Index::ZERO;
     for step in 0..steps {

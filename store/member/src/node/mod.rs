@@ -63,6 +63,7 @@ impl Handle {
         store: SharedStore,
         founders: Vec<MemberInfo>,
         peer_security: Arc<PeerSecurity>,
+        buffer_bytes: usize,
     ) -> Handle {
         Handle(Arc::new(Shared {
             engine: Engine::new(),
@@ -70,7 +71,7 @@ impl Handle {
             order,
             contract,
             store,
-            proposals: Proposals::default(),
+            proposals: Proposals::within(buffer_bytes),
             founders,
             peer_security,
             peer_findings: Default::default(),
@@ -80,6 +81,7 @@ impl Handle {
             scrubbed: watch::Sender::new(0),
             needless_alarm: Notify::new(),
             values_lost: 0.into(),
+            repair_awaits_peers: false.into(),
             wakers: Arc::default(),
             signer: OnceLock::new(),
             backup: OnceLock::new(),
@@ -290,6 +292,15 @@ impl Backend for Handle {
 
     fn is_disk_full(&self) -> bool {
         self.engine().status().is_disk_full
+    }
+
+    fn repair_outlook(&self) -> synod_front::backend::RepairOutlook {
+        use synod_front::backend::RepairOutlook::{AwaitsPeers, NoCopy, Open};
+        match self.0.values_lost.load(Relaxed) {
+            0 => Open,
+            _ if self.0.repair_awaits_peers.load(Relaxed) => AwaitsPeers,
+            _ => NoCopy,
+        }
     }
 
     fn is_disk_stalled(&self) -> bool {

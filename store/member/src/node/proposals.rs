@@ -24,7 +24,6 @@ pub(crate) struct Proposal {
 }
 
 /// The writes of this member that have no outcome yet.
-#[derive(Default)]
 pub(crate) struct Proposals {
     pub(super) admission: Mutex<Admission<(Bytes, Waiter)>>,
     /// Writes that admission has refused.
@@ -32,6 +31,11 @@ pub(crate) struct Proposals {
 }
 
 impl Proposals {
+    /// `budget_bytes` is the size of the memory budget for clients' buffers.
+    pub(super) fn within(budget_bytes: usize) -> Proposals {
+        Proposals { admission: Admission::within(budget_bytes).into(), refused: AtomicU64::new(0) }
+    }
+
     /// Returns whether admission refuses a write of this flow now, and counts the refusal.
     pub(super) fn refuses(&self, flow: impl FnOnce() -> Flow) -> bool {
         let refuses = self.admission.lock().refuses(flow);

@@ -42,6 +42,8 @@ pub(crate) struct Shared {
     pub(crate) needless_alarm: Notify,
     /// The number of damaged values of which no member has supplied a copy.
     pub(crate) values_lost: AtomicU64,
+    /// Whether a peer that may have those values has not answered.
+    pub(crate) repair_awaits_peers: AtomicBool,
     pub(crate) wakers: Arc<WatchWakers>,
     /// Signs this member's answers to a proxy; set only under a protocol with keys.
     pub(crate) signer: OnceLock<Arc<AnswerSigner>>,

@@ -63,6 +63,7 @@ pub(crate) async fn run(node: Handle, mut inbox: Option<mpsc::Receiver<(NodeId, 
                 Effect::RewriteFiles => engine.rewrite_files(),
                 Effect::DamageFound => _ = engine.counters().damage_found.fetch_add(1, Relaxed),
                 Effect::Report(report) => {
+                    node.0.repair_awaits_peers.store(!report.silent.is_empty(), Relaxed);
                     values_lost.store(report.missing as u64, Relaxed);
                     log(&report, node.store().read().awaits_lost_value());
                 }

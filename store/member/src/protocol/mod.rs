@@ -26,6 +26,7 @@ use synod_proxy::testimony::signer::Signing;
 
 pub use self::chosen::Chosen;
 use crate::flag::Flag;
+pub use crate::memory::LogBudget;
 
 /// A protocol that `synod serve` can run.
 pub trait Served: Described + Send + 'static {
@@ -167,6 +168,8 @@ pub struct OptionSources<'a> {
     pub snapshot_commands: u64,
     /// The least number of bytes of commands between snapshots; `None` for the protocol's default.
     pub snapshot_bytes: Option<u64>,
+    /// The memory that the log may take.
+    pub memory: LogBudget,
     /// The data directory, which is locked. A protocol's own files there, such as a key, need names
     /// of their own.
     pub data_dir: &'a Path,

@@ -16,6 +16,7 @@ impl Served for MultiPaxos {
         // After a failover, no-ops fill the old leader's slots. That proves a pending write lost,
         // whose outcome would otherwise stay unknown.
         options.seals = true;
+        from.memory.fit(&mut options.log_bytes_max, &mut options.backlog_bytes_max);
         options.check().map_err(|wrong| ConfigError::new(wrong.to_string()))?;
         Ok(options)
     }

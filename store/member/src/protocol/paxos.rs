@@ -21,6 +21,7 @@ impl Served for Paxos {
         // after a heartbeat interval, and another member takes over a slot that stays open for two.
         let mut options = Options::timed(from.heartbeat.max(Duration::from_millis(1)));
         options.jitter = from.flags.switch("jitter")?;
+        from.memory.fit(&mut options.log_bytes_max, &mut options.backlog_bytes_max);
         options.check().map_err(|wrong| ConfigError::new(wrong.to_string()))?;
         Ok(options)
     }

@@ -56,6 +56,7 @@ impl Served for PrimaryBackup {
         if let Some(timeout) = backup_timeout(flags)? {
             options.backup_timeout = timeout;
         }
+        from.memory.fit(&mut options.log_bytes_max, &mut options.backlog_bytes_max);
         options.check().map_err(|wrong| ConfigError::new(wrong.to_string()))?;
         Ok(options)
     }

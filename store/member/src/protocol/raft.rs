@@ -33,6 +33,7 @@ impl Served for Raft {
         options.pre_vote = from.flags.switch("pre-vote")?;
         options.eager_start = from.flags.switch("initial-election-tick-advance")?;
         options.lease_reads = from.flags.switch(LEASE_READS.name)?;
+        from.memory.fit(&mut options.log_bytes_max, &mut options.backlog_bytes_max);
         options.check().map_err(|wrong| ConfigError::new(wrong.to_string()))?;
         Ok(options)
     }
