@@ -4,9 +4,11 @@
 //! without a reply may have taken effect or not: it stays open in the history, and the client
 //! continues as a new process.
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_core::{NodeId, Rng, Time, Vector};
+use synod_core::{CommandId, NodeId, Rng, Time, Vector};
 
 pub use crate::record::{Ended, Record};
 use crate::subject::{RecordOf, ReplyOf, Subject};
@@ -43,6 +45,10 @@ pub struct Clients<S: Subject> {
     pub clients: Vec<Client>,
     /// All operations.
     pub records: Vec<RecordOf<S>>,
+    /// The index in `records` of each acknowledged command, where decisions can be revoked.
+    pub(crate) revocable: BTreeMap<CommandId, usize>,
+    /// The indexes in `records` of the commands that a failover has lost.
+    pub(crate) revoked: Vec<usize>,
     /// What happens to sessions at another replica.
     pub roaming: Roaming,
     /// The source of all random choices of clients.
@@ -60,6 +66,8 @@ impl<S: Subject> Clients<S> {
         let mut clients = Clients {
             clients: Vec::new(),
             records: Vec::new(),
+            revocable: BTreeMap::new(),
+            revoked: Vec::new(),
             roaming: Roaming::AsItself,
             rng: rng.fork(),
             processes: 0,
@@ -138,6 +146,22 @@ impl<S: Subject> Clients<S> {
             return None;
         }
         client.open.map(|index| &self.records[index].ask)
+    }
+
+    /// Notes that a client's open operation is this command, which a failover may revoke.
+    pub(crate) fn note_revocable(&mut self, (client, turn): (usize, u64), command: CommandId) {
+        let client = &self.clients[client];
+        self.revocable.extend(client.open.filter(|_| client.turn == turn).map(|at| (command, at)));
+    }
+
+    /// The history to judge. A revoked write was visible for a while, as one of unknown outcome may
+    /// be, so its key need not come to rest.
+    pub(crate) fn history(&self) -> Cow<'_, [RecordOf<S>]> {
+        let mut records = Cow::from(&self.records);
+        for at in &self.revoked {
+            records.to_mut()[*at].ended = Ended::Unknown;
+        }
+        records
     }
 
     /// Records the end of a client's open operation, and returns the operation; `None` if it has

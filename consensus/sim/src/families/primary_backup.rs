@@ -82,12 +82,10 @@ impl Family for Simulated<PrimaryBackup> {
         }
     }
 
-    /// A cluster that has grown has fewer copies until its new members have caught up. A view with
-    /// other members may be decided as soon as it is accepted.
+    /// A cluster that has grown has fewer copies until its new members have caught up.
     fn copies_on_majority(protocol: &PrimaryBackup) -> bool {
         let view = protocol.view();
         (view.backups.len() + 1) * 2 > view.members.voters.len()
-            && protocol.accepted_view().is_none_or(|next| next.members == view.members)
     }
 
     fn options(rng: &mut Rng) -> Options {

@@ -13,7 +13,7 @@ use synod_node::{MemberReply, MemberRequest};
 use super::outside::Answer;
 use super::{Calling, Event, World};
 use crate::client::{Clients, Ended};
-use crate::family::{Reads, Sessions};
+use crate::family::{Finality, Reads, Sessions};
 use crate::machine::Auditable as _;
 use crate::oracle::ledger::Judging;
 use crate::subject::{RecordOf, ReplyOf, Route, Subject};
@@ -266,6 +266,11 @@ impl<S: Subject> World<S> {
             Answer::Written(ticket, command, Ok(said)) => {
                 if let Some(command) = command {
                     self.ledger.acknowledge(command);
+                    if let Some(ticket) = ticket
+                        && self.plan.finality() == Finality::Revocable
+                    {
+                        self.clients.note_revocable(ticket, command);
+                    }
                 }
                 (ticket, Ended::Said(said))
             }

@@ -6,13 +6,11 @@
 //! restarts; and a nearly full volume. A pair has its witness.
 //!
 //! Each revision has a *keeper*, a running voter whose copy of its values is spared. So every value
-//! has an intact copy, and the cluster must heal by itself within [`HEALING_ELECTIONS_MAX`]. The only
-//! exception is the manual's: a peer's state needs room beside the damaged files that it replaces.
+//! has an intact copy, and the cluster must heal by itself within [`HEALING_ELECTIONS_MAX`].
 
 use std::collections::BTreeMap;
 
 use synod_core::{Machine as _, NodeId, Rng, Time};
-use synod_wal::Disk as _;
 
 use super::decay::{files, spoil};
 use super::{LIVENESS_ELECTIONS_MAX, World};
@@ -292,7 +290,7 @@ impl<S: Subject> World<S> {
         obstacle: fn(&mut Self, NodeId) -> Option<&'static str>,
     ) -> Option<()> {
         let elections = self.repair_elections(HEALING_ELECTIONS_MAX);
-        let mut end = self.now + self.plan.answer * elections;
+        let end = self.now + self.plan.answer * elections;
         while self.violation.is_none() {
             self.run_timers(scrub_at);
             if self.now < scrub_at {
@@ -302,36 +300,12 @@ impl<S: Subject> World<S> {
             let Some((id, what)) = voters.find_map(|id| Some((id, obstacle(self, id)?))) else {
                 return self.violation.is_none().then_some(());
             };
-            if self.now < end {
-                continue;
-            }
-            if let Some(crowded) =
-                self.voters().into_iter().find(|id| self.lacks_room_for_transfer(*id))
-            {
-                self.note_trial(
-                    "the operator enlarges the volume of a member that needs a transfer",
-                );
-                self.disk(crowded).set_capacity(u64::MAX);
-                end = self.now + self.plan.answer * elections;
-            } else {
+            if self.now >= end {
                 let when = format!("after {elections} election timeouts");
                 self.report_violation((HEALS, format!("{when}, {id:?} {what}")));
             }
         }
         None
-    }
-
-    /// Whether a member with damaged files and a limited volume is behind the leader's snapshot. The
-    /// trial plans no transfer for the crowded member, but it can miss entries in an election.
-    fn lacks_room_for_transfer(&mut self, id: NodeId) -> bool {
-        let Some(leader) = self.leader() else { return false };
-        let (Ok(own), Ok(leader)) = (self.running(id), self.running(leader)) else { return false };
-        let is_behind = leader
-            .replica()
-            .snapshot()
-            .is_some_and(|snapshot| own.replica().applied() < snapshot.at);
-        let is_limited = self.disk(id).space("values-").is_some();
-        is_behind && is_limited && self.own_files(id).is_some_and(|files| files.scrub())
     }
 
     fn obstacle_to_progress(&mut self, id: NodeId) -> Option<&'static str> {

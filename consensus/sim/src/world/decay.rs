@@ -148,6 +148,10 @@ impl<S: Subject> World<S> {
         let one = one.unwrap_or(voters[rng.below(voters.len() as u64) as usize]);
         match rng.below(5) {
             0 if voters.len() > 2 => self.decay_while_running(one, &mut rng),
+            // An asynchronous pair promises no write, so either member may lose its log.
+            0..=2 if voters.len() == 2 && self.plan.finality() == Finality::Revocable => {
+                self.decay_log(one, down, &mut rng);
+            }
             1 | 2 if voters.len() > 2 => {
                 let others = voters.iter().copied().filter(|id| *id != one && rng.chance(0.5));
                 let minority: Vec<NodeId> =
@@ -158,6 +162,19 @@ impl<S: Subject> World<S> {
             }
             _ => self.decay_everywhere(&voters, down, &mut rng),
         }
+    }
+
+    /// Damages the last segment of a replica's log, in any way.
+    fn decay_log(&mut self, id: NodeId, down: Duration, rng: &mut Rng) {
+        self.stop_for_damage(id, down);
+        let disk = self.disk(id).clone();
+        if let Some(segment) = files(&disk, "log-").last() {
+            spoil(&disk, segment, rng);
+        }
+        self.excuse_lost_end(id);
+        self.record_fault(Some(id), FaultKind::Decay, FaultDuration::AMoment, || {
+            "its log is changed, truncated or deleted".to_owned()
+        });
     }
 
     /// Damages any files of one replica, in any way.

@@ -40,6 +40,7 @@ impl<S: Subject> World<S> {
     pub(super) fn flush_and_judge(&mut self, id: NodeId, mut expects_nothing: bool) {
         let now = self.now;
         // A repair changes the state between flushes, which may release a snapshot in the next one.
+        // That explains a checkpoint in the log, but no message and no answer.
         let has_repair_news = std::mem::take(&mut self.node(id).has_repair_news);
         for flushes in 0.. {
             if flushes == ENDLESS_FLUSHES {
@@ -95,7 +96,8 @@ impl<S: Subject> World<S> {
             // The member gets the emptied buffers of the last flush, so their allocations are
             // reused.
             std::mem::swap(&mut self.effects, running.member.host_mut());
-            if expects_nothing && !has_repair_news && self.effects.is_something() {
+            let writes_log = !self.effects.log.is_empty() && !has_repair_news;
+            if expects_nothing && (writes_log || self.effects.is_audible()) {
                 let what = format!(
                     "{id:?} said that it did not wait for its disk, and acts upon its news"
                 );

@@ -61,10 +61,9 @@ pub(crate) struct Effects<M: Auditable> {
 }
 
 impl<M: Auditable> Effects<M> {
-    /// Returns whether the flush has produced a log job, a message or an answer. Other effects do
-    /// not count.
-    pub(super) fn is_something(&self) -> bool {
-        self.log.len() + self.envelopes.len() + self.answers.len() > 0
+    /// Returns whether the flush has produced a message or an answer.
+    pub(super) fn is_audible(&self) -> bool {
+        self.envelopes.len() + self.answers.len() > 0
     }
 }
 

@@ -107,15 +107,14 @@ impl<S: Subject> World<S> {
             core.as_ref().map_or(Recovery::NotTried, |core| self.run_liveness_phase(core));
         self.judge_scrubs();
         let mut judged = None;
-        // Where decisions are undone, reads differ without a write between them: always under proof
-        // of work, and after a failover that has lost writes. The comparison of the idle replicas
-        // has checked the writes.
-        let judges = self.plan.finality() != Finality::Probable && self.counts.revoked == 0;
+        // Under proof of work any decision may be undone, so no read is wrong. The comparison of
+        // the idle replicas has checked the writes.
+        let judges = self.plan.finality() != Finality::Probable;
         if self.violation.is_none() && judges {
             match self.subject.judge(
                 self.plan.family.name(),
                 self.plan.level(),
-                &self.clients.records,
+                &self.clients.history(),
             ) {
                 Ok(verdict) => judged = Some(verdict),
                 Err(broken) => self.report_violation(broken),
@@ -479,6 +478,9 @@ impl<S: Subject> World<S> {
                     continue;
                 }
                 self.counts.revoked += lost.len() as u64;
+                self.clients
+                    .revoked
+                    .extend(lost.iter().filter_map(|id| self.clients.revocable.get(id)));
                 self.counts.estranged += estranged;
                 if !lost.is_empty() && !self.is_loss_admitted(&lost) {
                     let lost = lost.len();

@@ -56,6 +56,8 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("log", "direct-write-loses-page" | "direct-write-keeps-leftovers") => {
             scenario!(log::power_loss_in_direct_writes)
         }
+        ("log", "restart-needs-room") => scenario!(log::restart_on_full_volume),
+        ("replica", "repair-awaits-failover") => scenario!(repair::cut_log_in_asynchronous_pair),
         ("replica", "repair-copies-by-index") => scenario!(repair::damaged_entry_was_replaced),
         ("replica", "repair-trusts-one-peer") => scenario!(repair::lost_log_beside_lagging_peer),
         ("log", "salvage-ignores-lost-end") => scenario!(repair::lost_log_beside_lagging_peer),
@@ -80,6 +82,10 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("node", "stops-as-own-duplicate") => scenario!(members::unnoticed_restart),
         ("node", "timeout-forgets-address") => scenario!(members::addition_times_out),
         ("store", "repair-misses-compacted") => scenario!(values::compaction_during_repair),
+        ("store", "reuses-no-damaged-file") => scenario!(values::transfer_beside_damaged_files),
+        ("store", "replaced-files-await-snapshot") => {
+            scenario!(values::transfer_beside_replaced_files)
+        }
         ("store", "empty-file-frees-space") => scenario!(values::failing_seals),
         ("replica", "notes-snapshot-early") => scenario!(protocols::kill_after_restore),
         ("replica", "skips-last-snapshot") => scenario!(protocols::burst_of_snapshots),

@@ -26,6 +26,17 @@ pub(super) fn plan(
     mutant: Option<&str>,
     options: &[(&str, &str)],
 ) -> Plan {
+    plan_for(3.max(*simulator.nodes().start()), simulator, seed, mutant, options)
+}
+
+/// As [`plan`], for this number of members.
+pub(super) fn plan_for(
+    nodes: u64,
+    simulator: &Simulator,
+    seed: u64,
+    mutant: Option<&str>,
+    options: &[(&str, &str)],
+) -> Plan {
     let fixed = [
         ("heartbeat", "100ms"),
         ("election_timeout", "1s"),
@@ -38,12 +49,8 @@ pub(super) fn plan(
     let known = fixed.iter().filter(|(name, value)| simulator.has_option(name, value));
     let options = known.chain(options).copied().chain(mutant.map(|name| ("mutant", name)));
     let options = options.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-    let options = RunOptions {
-        nodes: Some(3.max(*simulator.nodes().start())),
-        faults: FaultSet::NONE,
-        options,
-        ..RunOptions::default()
-    };
+    let options =
+        RunOptions { nodes: Some(nodes), faults: FaultSet::NONE, options, ..RunOptions::default() };
     let mut plan = simulator.draw(seed, &options).expect("the options exist");
     (plan.watchers, plan.passers, plan.preferred) = (0, false, Vec::new());
     (plan.rates.delay_min, plan.rates.delay_step, plan.rates.doublings_max) =

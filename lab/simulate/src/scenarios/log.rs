@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use synod_core::{NodeId, Rng};
 use synod_wal::sim_disk::{Loss, SimDisk};
-use synod_wal::{Identity, Log, LogError, LogOptions, Recovery};
+use synod_wal::{Disk as _, Identity, Log, LogError, LogOptions, Recovery};
 
 use super::RunResult;
 
@@ -70,6 +70,23 @@ pub(crate) fn power_loss_in_direct_writes(seed: u64, _: Option<&str>) -> RunResu
     match open(&disk) {
         Ok((_, found)) if found.records == records || found.records == synced => Ok(()),
         _ => Err("durability"),
+    }
+}
+
+/// Another program fills the volume, and the process is restarted.
+pub(crate) fn restart_on_full_volume(seed: u64, _: Option<&str>) -> RunResult {
+    let disk = SimDisk::new(seed);
+    disk.set_capacity(8 << 20);
+    let open = || Log::open(Arc::new(disk.clone()), IDENTITY, LogOptions::default());
+    let (mut log, _) = open().expect(HEALTHY);
+    log.append_bytes(b"first").and_then(|()| log.sync()).expect(HEALTHY);
+    let free = disk.space("other").expect("the volume has a limit").free;
+    disk.create("other").and_then(|file| file.preallocate(free)).expect(HEALTHY);
+    drop(log);
+    disk.process_ended();
+    match open() {
+        Ok((_, found)) if found.records == [&b"first"[..]] => Ok(()),
+        _ => Err("a member restarts on a full volume"),
     }
 }
 

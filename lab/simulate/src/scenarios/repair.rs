@@ -1,10 +1,11 @@
 //! Scenarios of damaged files, in which a hasty repair loses a committed entry.
 
 use synod_core::NodeId;
+use synod_sim::faults::FaultKind;
 use synod_store_sim::protocols::{BACKUP, RAFT, World};
 
 use super::RunResult;
-use super::cluster::{MILLISECOND, TIMEOUT, conclude, plan, start, write};
+use super::cluster::{MILLISECOND, TIMEOUT, conclude, plan, plan_for, start, write};
 
 /// Cuts off the files with this prefix within their headers.
 fn truncate(world: &World, id: NodeId, prefix: &str) {
@@ -99,6 +100,31 @@ pub(crate) fn damaged_state_of_lost_history(seed: u64, mutant: Option<&str>) -> 
     world.run_for(TIMEOUT * 20);
     match world.repair_status(old) {
         Some(_) => Err("a repair needs no writes"),
+        None => conclude(world),
+    }
+}
+
+/// The primary of an asynchronous pair loses its log. In every other run, it has just saved writes
+/// in a snapshot that its backup lacks.
+pub(crate) fn cut_log_in_asynchronous_pair(seed: u64, mutant: Option<&str>) -> RunResult {
+    let mut plan = plan_for(2, BACKUP, seed, mutant, &[("replication", "async")]);
+    plan.snapshot_every = 8;
+    plan.faults = plan.faults.with(FaultKind::Decay);
+    let (mut world, [primary, backup, _]) = start(BACKUP, seed, plan);
+    write(&mut world, primary, 5);
+    if seed.is_multiple_of(2) {
+        world.part(primary, backup);
+        write(&mut world, primary, 20);
+    }
+    world.stop_for_damage(primary, TIMEOUT / 10);
+    truncate(&world, primary, "log-");
+    if seed % 4 == 1 {
+        truncate(&world, primary, "outline");
+    }
+    world.heal_links();
+    world.run_for(TIMEOUT * 20);
+    match world.repair_status(primary) {
+        Some(_) => Err("a pair repairs itself"),
         None => conclude(world),
     }
 }

@@ -2,12 +2,15 @@
 
 use std::io::ErrorKind;
 use std::ops::Range;
+use std::sync::Arc;
 
-use synod_core::NodeId;
+use synod_core::{Index, NodeId, Rng};
+use synod_kv::values::{Files, Options, Reader, Rev, Values};
 use synod_sim::faults::{Fault, FaultKind};
 use synod_store_sim::protocols::{RAFT, World};
 use synod_store_sim::store::Ask;
-use synod_wal::sim_disk::Call;
+use synod_wal::Disk as _;
+use synod_wal::sim_disk::{Call, SimDisk};
 
 use super::RunResult;
 use super::cluster::{MILLISECOND, TIMEOUT, ask, conclude, plan, schedule, start, verdict};
@@ -60,4 +63,78 @@ pub(crate) fn failing_seals(seed: u64, mutant: Option<&str>) -> RunResult {
     } else {
         verdict(&world)
     }
+}
+
+/// The number and the size of the values in the scenarios of one member's files.
+const COUNT: i64 = 200;
+const VALUE_BYTES: u64 = 500;
+
+fn rev(main: i64) -> Rev {
+    Rev { main, sub: 0 }
+}
+
+fn value(seed: u64, main: i64) -> Vec<u8> {
+    let mut rng = Rng::new(seed ^ main as u64);
+    (0..VALUE_BYTES).map(|_| rng.next_u64() as u8).collect()
+}
+
+/// Files in which the scrub has found a flipped bit in one of every `step` values.
+fn damaged_values(seed: u64, step: usize) -> (SimDisk, Arc<Files>, Values) {
+    let disk = SimDisk::new(seed);
+    let options = Options { run_bytes: 2000, segment_bytes: 20_000, ..Options::default() };
+    let files = Files::open(Arc::new(disk.clone()), options).expect("an empty disk");
+    let mut values = Values::new(Some(files.clone()));
+    for main in 1..=COUNT {
+        values.push(rev(main), &value(seed, main));
+        values.seal().expect("the disk has no limit yet");
+    }
+    for (file, range, _) in values.blocks().step_by(step) {
+        disk.flip(&file, range.start as usize * 8);
+    }
+    let mut scrubbed = 0;
+    while let Some((number, _)) = values.scrub(scrubbed, &mut |_| true) {
+        scrubbed = number;
+    }
+    (disk, files, values)
+}
+
+/// Receives a peer's state of `count` values, and reads them.
+fn receive(seed: u64, files: &Arc<Files>, count: i64) -> RunResult {
+    let mut reception = files.receive();
+    let mut received = Values::new(Some(files.clone()));
+    let mut receive = || {
+        reception.plan_for(count as u64 * VALUE_BYTES)?;
+        for main in 1..=count {
+            reception.push(&mut received, rev(main), &value(seed, main))?;
+        }
+        reception.finish(&mut received)
+    };
+    receive().map_err(|_| "a lagging member fits on its volume")?;
+    let read = |main| Reader::default().read(&received.find(rev(main)));
+    let is_intact = |main| read(main).is_ok_and(|read| read == value(seed, main));
+    if (1..=count).all(is_intact) { Ok(()) } else { Err("durability") }
+}
+
+/// Each of a member's files has a flipped bit, and a peer's state arrives. There is room for the
+/// damaged values, but not for a second copy of all.
+pub(crate) fn transfer_beside_damaged_files(seed: u64, _: Option<&str>) -> RunResult {
+    let (disk, files, _own) = damaged_values(seed, 30);
+    disk.limit_data_volume(COUNT as u64 * VALUE_BYTES / 2);
+    receive(seed, &files, COUNT)
+}
+
+/// A peer's state does not fit beside a member's damaged files. The repair replaces them, but the
+/// member can take no snapshot that would free them.
+pub(crate) fn transfer_beside_replaced_files(seed: u64, _: Option<&str>) -> RunResult {
+    let (disk, files, mut own) = damaged_values(seed, 1);
+    files.rely_on_peers();
+    let _snapshot = own.table_for(Index(1));
+    disk.create("snapshot-0000000000000001").expect("the disk has no limit yet");
+    for (run, revs) in own.damaged_runs((1..=COUNT).map(|main| (rev(main), main))) {
+        let copy = |main: &i64| (rev(*main), Some(value(seed, *main).into()));
+        let copies: Vec<_> = revs.iter().map(copy).collect();
+        own.swap(&own.rewrite_run(run, &copies).expect("the disk has no limit yet"));
+    }
+    disk.limit_data_volume(COUNT as u64 * VALUE_BYTES / 4);
+    receive(seed, &files, COUNT * 3 / 2)
 }

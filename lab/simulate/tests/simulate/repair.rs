@@ -168,6 +168,7 @@ fn rare_combinations_heal() {
     for (seed, has_witness, faults) in [
         (1217, false, "combined-damage,snapshots,kill,loss,members"), // The leader cannot send.
         (1245, false, "combined-damage,snapshots,kill,loss,members"), // A snapshot is refused.
+        (75_003_016, false, "combined-damage,loss,members"),          // No snapshot can free files.
         (1118, true, "combined-damage,snapshots,kill,loss"),          // Stale files have the room.
     ] {
         let faults = FaultSet::parse(faults).expect("they exist");
@@ -177,6 +178,15 @@ fn rare_combinations_heal() {
         let outcome = RAFT.run(seed, &options, Recorder::default()).expect("it was drawn");
         assert_eq!(outcome.violation, None, "seed {seed}");
     }
+}
+
+/// A leader that cannot send its state keeps its entries for the peers that lag. A change of what
+/// seeds draw makes this an ordinary seed.
+#[test]
+fn a_damaged_leader_keeps_its_log() {
+    let options = crate::run_options("combined-damage", 2);
+    let outcome = MULTIPAXOS.run(75_002_248, &options, Recorder::default()).expect("it was drawn");
+    assert_eq!(outcome.violation, None);
 }
 
 /// After a long load, a full volume has no room to spare for the compacted versions in memory. A

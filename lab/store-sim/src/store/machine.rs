@@ -343,6 +343,10 @@ impl OwnFiles for SimulatedStore {
     }
 
     fn step(&mut self, now: Time, interval: Duration, peers: &[NodeId]) -> RepairEffects {
+        // A server relies on its peers from its start. Here that would hide unplanned damage there.
+        if let Some(files) = self.store.values().files().filter(|_| !peers.is_empty()) {
+            files.rely_on_peers();
+        }
         // A repair waits for the deletion of the files that it has replaced.
         if self.has_applied && self.knows_of_damage() {
             self.tend_now();
