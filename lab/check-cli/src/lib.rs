@@ -162,6 +162,7 @@ fn check(args: &Args) -> anyhow::Result<ExitCode> {
     reader.options =
         Options { format: args.format, model: args.model, initial: args.initial.clone() };
     reader.keys = args.keys;
+    reader.threads = args.threads;
     for (name, operation) in &args.map {
         reader.mapping.insert(name, operation)?;
     }

@@ -49,7 +49,7 @@ pub(super) fn read(
         time_scale: TimeScale::default(),
         first_note: None,
     };
-    for_each_form(input, notation, format, |piece, form| {
+    for_each_form(input, notation, format, plan.threads, |piece, form| {
         let added = parser.add_event(form, piece.text, piece.place.line);
         added.map_err(|malformed| piece.error(format, malformed))?;
         if parser.script.is_too_long() {

@@ -44,7 +44,7 @@ pub(super) fn read(
     let mut buffer = LineBuffer::new(Builder::new(name, format, ModelKind::Register), plan.mapping);
     let mut count = 0usize;
     let mut first_note = None;
-    for_each_form(input, Notation::Json, format, |piece, form| {
+    for_each_form(input, Notation::Json, format, plan.threads, |piece, form| {
         let locate = |malformed| piece.error(format, malformed);
         // Only the header has the field `synod`.
         if form.get("synod").is_some() {

@@ -116,6 +116,8 @@ pub struct Reader {
     pub keys: Option<Keys>,
     /// The user's names for operations.
     pub mapping: Mapping,
+    /// The number of threads that may parse. With `None` it is the number of cores.
+    pub threads: Option<usize>,
 }
 
 impl Reader {
@@ -182,8 +184,13 @@ impl Reader {
             Some(format) => format,
             None => detect(&head)?,
         };
-        let plan =
-            ReadPlan { format: format.name(), options, keys: self.keys, mapping: &self.mapping };
+        let plan = ReadPlan {
+            format: format.name(),
+            options,
+            keys: self.keys,
+            mapping: &self.mapping,
+            threads: self.threads,
+        };
         // dbcop has two notations. Test the head now, because `input` takes ownership of it.
         let is_dbcop_text = format == Format::Dbcop && dbcop_text::recognizes(&head);
         // The parsers ask for their buffer very often. `rest` is a trait object, so without a

@@ -73,4 +73,6 @@ pub(super) struct ReadPlan<'a> {
     pub(super) keys: Option<Keys>,
     /// The user's names for operations, such as `store` for `write`.
     pub(super) mapping: &'a Mapping,
+    /// See [`Reader::threads`](super::Reader::threads).
+    pub(super) threads: Option<usize>,
 }

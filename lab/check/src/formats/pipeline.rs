@@ -31,6 +31,7 @@ pub(super) fn for_each_form<F>(
     input: impl BufRead,
     notation: Notation,
     format: &'static str,
+    threads: Option<usize>,
     mut consume: F,
 ) -> Result<(), ImportError>
 where
@@ -41,7 +42,8 @@ where
     let mut batch = Batch::read(0, &mut splitter);
     // Only the parsing is parallel, while the consumer runs on one thread at a time. That is why
     // the number of workers has a limit. If the number of cores is unknown, no threads start.
-    let workers = std::thread::available_parallelism().map_or(1, usize::from).min(WORKERS_MAX);
+    let cores = || std::thread::available_parallelism().map_or(1, usize::from);
+    let workers = threads.unwrap_or_else(cores).min(WORKERS_MAX);
     // An input that fits into one batch is not worth starting threads for.
     if workers > 1 && batch.is_full() {
         return Turns::new(syntax, consume).run(workers, batch, splitter);
@@ -280,14 +282,15 @@ mod tests {
     /// Reads numbered forms until one is refused; returns how many there were, and the error.
     fn read(text: &str, refused: Option<i64>) -> (i64, Option<ImportError>) {
         let mut count = 0;
-        let end = for_each_form(text.as_bytes(), Notation::Edn, "numbers", |piece, form| {
-            assert_eq!(form.get("n").and_then(Form::int), Some(count), "forms come in order");
-            if refused == Some(count) {
-                return Err(piece.error("numbers", form.expected("another number")));
-            }
-            count += 1;
-            Ok(())
-        });
+        let end =
+            for_each_form(text.as_bytes(), Notation::Edn, "numbers", Some(2), |piece, form| {
+                assert_eq!(form.get("n").and_then(Form::int), Some(count), "forms come in order");
+                if refused == Some(count) {
+                    return Err(piece.error("numbers", form.expected("another number")));
+                }
+                count += 1;
+                Ok(())
+            });
         (count, end.err())
     }
 

@@ -26,7 +26,7 @@ pub(crate) enum Search {
     Linearization(Vec<u32>),
     /// There is no linearization.
     None {
-        /// The first entry whose completion no order gets past. Its own reply may be correct: for
+        /// An entry whose completion no order gets past, usually the first. Its own reply may be correct: for
         /// some models the search abandons an order as soon as a later read has become impossible.
         stuck: u32,
         /// The answered entries that are in progress at that completion, including `stuck`.

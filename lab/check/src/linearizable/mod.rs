@@ -24,7 +24,7 @@
 //! | `distinct-elements` | sets, queues and stacks of unique elements | `sets`, `containers` |
 //! | `revision-order` | etcd's store, if replies contain revisions | [`revisions`] |
 //! | `dependencies` | transactions, if reads determine the order of writes | `dependencies` |
-//! | `wing-gong-lowe` | other registers | `register_search` |
+//! | `wing-gong-lowe` | other registers | `register_search`, `stale_read` |
 //! | `wing-gong-lowe` | everything else, in exponential time at worst | [`search`] |
 
 mod any_model;
@@ -57,6 +57,7 @@ mod set_lifetimes;
 mod set_linearization;
 mod set_reads;
 mod sets;
+mod stale_read;
 mod states;
 mod tables;
 mod transitions;

@@ -60,6 +60,11 @@ pub(super) struct Timeouts {
 }
 
 impl Timeouts {
+    /// The first stage at which one of them has been invoked.
+    pub(super) fn first_stage(&self) -> u32 {
+        self.open_from[0]
+    }
+
     /// How many have been invoked at a stage.
     pub(super) fn supply(&self, stage: u32) -> u32 {
         self.open_from.partition_point(|&from| from <= stage) as u32

@@ -13,18 +13,19 @@
 //!    configuration again unless it has more of one of those.
 //!
 //! A long history has so many timeouts that the order of their use hardly matters, but each choice
-//! is another branch. So a search that takes long is followed by one with an endless supply. If
-//! that finds no order, there is none.
+//! is another branch. So a search that takes long is followed by the test for a [`stale_read`], and
+//! by a search with an endless supply. If that finds no order, there is none.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
 use super::entry::Search;
 use super::register_plan::{Action, RegisterPlan};
+use super::stale_read;
 use super::tables::{allocation_bytes, growing_table_bytes};
 use crate::budget::{Budget, Limit, STEPS_BETWEEN_LOOKS};
 
-/// The first search gets this many steps for each operation, before the endless supply is tried.
+/// The first search gets this many steps for each operation, before the cheap refutations are tried.
 const FIRST_STEPS_PER_OPERATION: u64 = 32;
 
 /// So many pending operations are examined for the cost of one step.
@@ -121,16 +122,29 @@ struct Searcher<'a> {
 pub(super) fn search(plan: &RegisterPlan, budget: &Budget<'_>) -> Search {
     let run = |supply, steps_max| Searcher::new(plan, supply).run(&Budget { steps_max, ..*budget });
     let first_steps = STEPS_BETWEEN_LOOKS + FIRST_STEPS_PER_OPERATION * plan.answered.len() as u64;
-    if !plan.timeouts.is_empty() && first_steps < budget.steps_max {
-        match run(Supply::Counted, first_steps) {
-            Search::Exhausted { limit: Limit::Steps, .. } => {}
-            result => return result,
-        }
-        if let refuted @ Search::None { .. } = run(Supply::Endless, budget.steps_max / 2) {
-            return refuted;
-        }
+    let first = run(Supply::Counted, first_steps.min(budget.steps_max));
+    let Search::Exhausted { limit, .. } = first else { return first };
+    if let Some(read) = stale_read::find(plan) {
+        return stuck_at(plan, read);
+    }
+    if limit != Limit::Steps || budget.steps_max <= first_steps {
+        return first;
+    }
+    if !plan.timeouts.is_empty()
+        && let refuted @ Search::None { .. } = run(Supply::Endless, budget.steps_max / 2)
+    {
+        return refuted;
     }
     run(Supply::Counted, budget.steps_max)
+}
+
+/// The result if no order gets past the completion at `stage`.
+fn stuck_at(plan: &RegisterPlan, stage: u32) -> Search {
+    let position = |number: u32| plan.answered[number as usize].position;
+    let invoked = plan.invocations.iter().take_while(|(from, _)| *from <= stage);
+    let open = invoked.filter(|(_, number)| *number >= stage);
+    let open = open.map(|&(_, number)| position(number)).collect();
+    Search::None { stuck: position(stage), open, longest: Vec::new() }
 }
 
 impl<'a> Searcher<'a> {
@@ -171,11 +185,7 @@ impl<'a> Searcher<'a> {
                 false => self.give_up_frame(),
             }
         }
-        let position = |number: u32| self.plan.answered[number as usize].position;
-        let invoked = self.plan.invocations.iter().take_while(|(from, _)| *from <= self.furthest);
-        let open = invoked.filter(|(_, number)| *number >= self.furthest);
-        let open = open.map(|&(_, number)| position(number)).collect();
-        Search::None { stuck: position(self.furthest), open, longest: Vec::new() }
+        stuck_at(self.plan, self.furthest)
     }
 
     /// A frame whose lists begin at the current ends.
@@ -511,12 +521,12 @@ mod tests {
         reader.read_all(text.as_bytes(), "generated").expect("a history").remove(0)
     }
 
-    /// The rules keep the verdict of the general search, and an endless supply refutes no history
-    /// that has a linearization.
+    /// The rules keep the verdict of the general search. Neither an endless supply nor the test for
+    /// stale reads refutes a history that has a linearization.
     #[test]
     fn it_agrees_with_the_general_search() {
         let seeds = if cfg!(debug_assertions) { 3_000 } else { 50_000 };
-        let mut violated = 0;
+        let (mut violated, mut stale) = (0, 0);
         for seed in 0..seeds {
             let history = history(&mut Random::new(seed), 30, 20);
             let all: Vec<u32> = (0..history.operations.len() as u32).collect();
@@ -528,7 +538,11 @@ mod tests {
             let endless = Searcher::new(&plan, Supply::Endless).run(&budget);
             assert!(!expected || matches!(endless, Search::Linearization(_)), "seed {seed}");
             violated += u64::from(!expected);
+            let is_stale = stale_read::find(&plan).is_some();
+            assert!(!(expected && is_stale), "seed {seed}");
+            stale += u64::from(is_stale);
         }
+        assert!(stale * 10 > violated, "{stale} have a stale read");
         assert!(violated * 10 > seeds && violated * 10 < seeds * 9, "{violated} are violated");
     }
 

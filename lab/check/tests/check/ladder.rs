@@ -56,10 +56,11 @@ fn an_etcd_read_that_goes_back_breaks_monotonic_reads() {
 fn evidence_on_a_key_stays_in_that_key() {
     let text = r#"
 {"process":0,"f":"write","key":"x","value":1,"start":0,"end":1}
-{"process":0,"f":"write","key":"y","value":1,"start":2,"end":3}
-{"process":0,"f":"write","key":"y","value":2,"start":4,"end":5}
-{"process":0,"f":"read","key":"y","value":1,"start":6,"end":7}
+{"process":1,"f":"write","key":"y","value":1,"start":2,"end":7}
+{"process":0,"f":"read","key":"y","value":1,"start":3,"end":4}
+{"process":0,"f":"read","key":"y","value":null,"start":5,"end":6}
 {"process":0,"f":"write","key":"y","value":2,"start":8,"end":9}
+{"process":0,"f":"write","key":"y","value":2,"start":10,"end":11}
 "#;
     let history = history(text);
     // The key y needs the search, because the value 2 is written twice, and it gets no steps for
