@@ -55,7 +55,7 @@ fn stalled_json_clients_make_room() {
     let value = "x".repeat(1 << 20);
     let last = (0..3).map(|_| member.client().put("big", &value).expect("a put")).last();
     reading.next_with(&format!(r#""mod_revision":"{}""#, last.expect("three puts")));
-    assert_eq!(member.client().read("big").expect("a read"), Some(value));
+    assert_eq!(member.client().read("big").expect("a read"), Some(base64(value)));
     assert!(anonymous_bytes(&process) < LIMIT_BYTES);
 }
 
