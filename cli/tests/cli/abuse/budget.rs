@@ -53,8 +53,8 @@ fn stalled_json_clients_make_room() {
     let _stalled: Vec<_> = (0..40).map(|_| member.client().watch(&create)).collect();
     let mut reading = member.client().watch(&create);
     let value = "x".repeat(1 << 20);
-    let last = (0..3).map(|_| member.client().put("big", &value).expect("a put")).last();
-    reading.next_with(&format!(r#""mod_revision":"{}""#, last.expect("three puts")));
+    let revisions = [(); 3].map(|()| member.client().put("big", &value).expect("a put"));
+    reading.next_with(&format!(r#""mod_revision":"{}""#, revisions[2]));
     assert_eq!(member.client().read("big").expect("a read"), Some(base64(value)));
     assert!(anonymous_bytes(&process) < LIMIT_BYTES);
 }
