@@ -107,7 +107,8 @@ pub(crate) fn damaged_state_of_lost_history(seed: u64, mutant: Option<&str>) -> 
 /// The primary of an asynchronous pair loses its log. In every other run, it has just saved writes
 /// in a snapshot that its backup lacks.
 pub(crate) fn cut_log_in_asynchronous_pair(seed: u64, mutant: Option<&str>) -> RunResult {
-    let mut plan = plan_for(2, BACKUP, seed, mutant, &[("replication", "async")]);
+    let mut plan =
+        plan_for(2, BACKUP, seed, mutant, &[("replication", "async"), ("backup_timeout", "1s")]);
     plan.snapshot_every = 8;
     plan.faults = plan.faults.with(FaultKind::Decay);
     let (mut world, [primary, backup, _]) = start(BACKUP, seed, plan);
