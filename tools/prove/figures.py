@@ -219,6 +219,7 @@ class Figures:
         """The generated figures within sentences of the README, by the name in their markers."""
         return {
             "build-minutes": self.build_minutes("first-build", "first"),
+            "test-minutes": self.build_minutes("first-build", "test"),
         }
 
     def results(self) -> dict[str, str]:
