@@ -298,7 +298,7 @@ pub(super) async fn get(target: &Target, caller: &Caller, get: &Get) -> Result<E
     };
     let answer = caller.call(target, kind, metadata, read).await?;
     match target.write_out.of_rows() {
-        Format::Json => print::json(Method::Range, &answer)?,
+        Format::Json => print::range(&answer)?,
         _ if get.select.count_only => print::say(&answer.count.to_string()),
         Format::Table => {
             let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
@@ -315,7 +315,7 @@ pub(super) async fn get(target: &Target, caller: &Caller, get: &Get) -> Result<E
             let head = ["key", "value", "created", "modified", "version", "lease"];
             print::table(&head, answer.kvs.iter().map(row).collect());
         }
-        _ => {
+        _ => print::batched(|| {
             for pair in &answer.kvs {
                 // If both flags are set, `--print-value-only` wins in etcdctl, and `--keys-only` in
                 // Synod.
@@ -328,7 +328,7 @@ pub(super) async fn get(target: &Target, caller: &Caller, get: &Get) -> Result<E
                     print::pair(pair);
                 }
             }
-        }
+        }),
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -33,6 +33,7 @@ mod lease;
 mod limits;
 mod lock;
 mod login;
+mod long_list;
 mod maintenance;
 pub mod member_flags;
 mod member_name;

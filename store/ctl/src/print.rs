@@ -4,16 +4,19 @@
 //! because they could move the cursor or do worse, and colours are used unless `NO_COLOR` is set or
 //! the terminal has none.
 
-use std::io::{self, IsTerminal, Write};
+use std::cell::RefCell;
+use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
+use std::sync::LazyLock;
 
 use anyhow::Result;
 use comfy_table::{CellAlignment, Table, presets};
 use prost::Message;
 use synod_api::Method;
+use synod_api::etcdserverpb::RangeResponse;
 use synod_api::mvccpb::KeyValue;
 
-use super::response;
 use super::style::{Format, Style};
+use super::{long_list, response};
 
 /// A colour or text attribute. The value is its number in an ANSI escape sequence.
 #[derive(Clone, Copy)]
@@ -29,10 +32,27 @@ pub(super) fn colours() -> bool {
         && std::env::var_os("TERM").is_some_and(|name| name != "dumb")
 }
 
+thread_local! {
+    /// The lines that wait, during [`batched`].
+    static BATCH: RefCell<Option<BufWriter<Stdout>>> = const { RefCell::new(None) };
+}
+
+static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
+
 /// Writes a line; a closed pipe ends the program silently, as readers of pipes expect.
 pub(super) fn line(bytes: &[u8]) {
-    let mut out = io::stdout().lock();
-    check(out.write_all(bytes).and_then(|()| out.write_all(b"\n")));
+    let put = |out: &mut dyn Write| check(out.write_all(bytes).and_then(|()| out.write_all(b"\n")));
+    BATCH.with_borrow_mut(|batch| match batch {
+        Some(batch) => put(batch),
+        None => put(&mut io::stdout().lock()),
+    });
+}
+
+/// Runs `print`, whose lines then take few system calls instead of one each.
+pub(super) fn batched(print: impl FnOnce()) {
+    BATCH.set(Some(BufWriter::with_capacity(64 << 10, io::stdout())));
+    print();
+    check(BATCH.take().map_or(Ok(()), |mut batch| batch.flush()));
 }
 
 /// Writes bytes as they are.
@@ -60,7 +80,7 @@ pub(super) fn say(text: &str) {
 
 /// Writes a line. On a terminal it is escaped, and coloured if colours are enabled.
 pub(super) fn inked(ink: Colour, bytes: &[u8]) {
-    if !io::stdout().is_terminal() {
+    if !*IS_TERMINAL {
         line(bytes);
         return;
     }
@@ -99,6 +119,11 @@ fn harmless(bytes: &[u8]) -> String {
 pub(super) fn json(method: Method, answer: &impl Message) -> Result<()> {
     write(&response::written(method, answer)?);
     Ok(())
+}
+
+/// As [`json`], for a range, which may be long.
+pub(super) fn range(answer: &RangeResponse) -> Result<()> {
+    long_list::write(answer, write)
 }
 
 /// Prints the responses of several endpoints, each with its endpoint.
@@ -145,7 +170,7 @@ pub(super) fn value(value: &[u8]) {
 
 /// Prints a value or other client data as a line. On a terminal, control characters are escaped.
 pub fn plain(bytes: &[u8]) {
-    if io::stdout().is_terminal() {
+    if *IS_TERMINAL {
         line(harmless(bytes).as_bytes());
     } else {
         line(bytes);

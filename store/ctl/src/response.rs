@@ -1,5 +1,8 @@
 //! How responses are written for programs: the JSON of `synod`, `-w fields` and `-w protobuf`.
 
+use std::fmt::Write as _;
+use std::sync::LazyLock;
+
 use anyhow::Result;
 use prost::Message;
 use prost_reflect::{DynamicMessage, ReflectMessage, SerializeOptions, Value as Field};
@@ -280,30 +283,45 @@ fn write_field(
 
 /// Bytes between quotes, escaped as Go's `%q` does.
 pub(super) fn quoted(bytes: &[u8]) -> String {
-    let mut text = String::from("\"");
+    let mut text = String::new();
+    push_quoted(&mut text, bytes);
+    text
+}
+
+pub(super) fn push_quoted(text: &mut String, bytes: &[u8]) {
+    text.push('"');
     for chunk in bytes.utf8_chunks() {
-        for letter in chunk.valid().chars() {
-            match letter {
-                '"' | '\\' => text.extend(['\\', letter]),
-                '\n' => text.push_str("\\n"),
-                '\r' => text.push_str("\\r"),
-                '\t' => text.push_str("\\t"),
-                '\x07' => text.push_str("\\a"),
-                '\x08' => text.push_str("\\b"),
-                '\x0b' => text.push_str("\\v"),
-                '\x0c' => text.push_str("\\f"),
-                _ if letter.is_ascii_control() => {
-                    text.push_str(&format!("\\x{:02x}", letter as u32))
-                }
-                _ if letter.is_control() || is_invisible(letter) => {
-                    text.push_str(&format!("\\u{:04x}", letter as u32))
-                }
-                _ => text.push(letter),
-            }
+        let mut rest = chunk.valid();
+        let is_plain = |byte: u8| matches!(byte, b' '..=b'~') && byte != b'"' && byte != b'\\';
+        while let Some(at) = rest.bytes().position(|byte| !is_plain(byte)) {
+            text.push_str(&rest[..at]);
+            let mut letters = rest[at..].chars();
+            push_letter(text, letters.next().expect("a byte was found there"));
+            rest = letters.as_str();
         }
-        chunk.invalid().iter().for_each(|byte| text.push_str(&format!("\\x{byte:02x}")));
+        text.push_str(rest);
+        chunk.invalid().iter().for_each(|byte| push_escaped(text, *byte));
     }
-    text + "\""
+    text.push('"');
+}
+
+/// Appends a character of a quoted text.
+fn push_letter(text: &mut String, letter: char) {
+    match letter {
+        '"' | '\\' => text.extend(['\\', letter]),
+        '\n' => text.push_str("\\n"),
+        '\r' => text.push_str("\\r"),
+        '\t' => text.push_str("\\t"),
+        '\x07' => text.push_str("\\a"),
+        '\x08' => text.push_str("\\b"),
+        '\x0b' => text.push_str("\\v"),
+        '\x0c' => text.push_str("\\f"),
+        _ if letter.is_ascii_control() => push_escaped(text, letter as u8),
+        _ if letter.is_control() || is_invisible(letter) => {
+            _ = write!(text, "\\u{:04x}", letter as u32);
+        }
+        _ => text.push(letter),
+    }
 }
 
 /// The spaces and formatting characters that Go does not count as printable.
@@ -318,8 +336,21 @@ fn is_invisible(letter: char) -> bool {
 
 /// Bytes as `--hex` prints them.
 pub(super) fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("\\x{byte:02x}")).collect()
+    let mut text = vec![0; 4 * bytes.len()];
+    for (place, byte) in text.as_chunks_mut().0.iter_mut().zip(bytes) {
+        *place = ESCAPES[usize::from(*byte)];
+    }
+    String::from_utf8(text).expect("the escapes are ASCII")
 }
+
+fn push_escaped(text: &mut String, byte: u8) {
+    text.push_str(str::from_utf8(&ESCAPES[usize::from(byte)]).expect("the escapes are ASCII"));
+}
+
+/// Each byte as `\xff`. Formatting them one by one would take most of the time of a long list.
+static ESCAPES: LazyLock<[[u8; 4]; 256]> = LazyLock::new(|| {
+    std::array::from_fn(|byte| *format!("\\x{byte:02x}").as_bytes().as_array().expect("four bytes"))
+});
 
 #[cfg(test)]
 mod tests {
