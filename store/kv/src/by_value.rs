@@ -2,7 +2,10 @@
 //! too large to load together. So the versions are sorted by a first piece of each value, and the
 //! ties by the next piece.
 
+use synod_values::Reader;
+
 use crate::arena::{Arena, RecordRef};
+use crate::copier::Copier;
 use crate::error::OpError;
 
 /// The size of all pieces that are compared at a time.
@@ -29,13 +32,18 @@ fn sort_within(
 ) -> Result<(), OpError> {
     // Stretches of versions that are still to be sorted, whose values are equal up to an offset.
     let mut unsorted = vec![(0..versions.len(), 0)];
+    let mut copier = Copier::waiting(Reader::passing());
     while let Some((stretch, offset)) = unsorted.pop() {
         let length = (bytes / stretch.len().max(1)).max(PIECE_BYTES_MIN);
         let piece =
             |value: &[u8]| Box::<[u8]>::from(&value[offset..value.len().min(offset + length)]);
-        let mut pieces = Vec::with_capacity(stretch.len());
-        for &at in &versions[stretch.clone()] {
-            pieces.push((arena.with_value(&arena.record(at), piece)?, at));
+        let mut pieces: Vec<_> =
+            versions[stretch.clone()].iter().map(|at| (Box::default(), *at)).collect();
+        // The files have the values in the order of their revisions.
+        let mut in_files: Vec<_> = pieces.iter_mut().collect();
+        in_files.sort_by_cached_key(|(_, at)| arena.record(*at).rev());
+        for (place, at) in in_files {
+            *place = copier.with_value(arena, &arena.record(*at), piece)?;
         }
         pieces.sort_by(|(a, _), (b, _)| if descends { b.cmp(a) } else { a.cmp(b) });
         let mut start = stretch.start;
@@ -71,7 +79,7 @@ mod tests {
         let mut append = |main| {
             let mut value = vec![0; 32 * rng.below(5) as usize];
             value.extend((0..rng.below(3)).map(|_| rng.below(2) as u8));
-            let pair = KeyValue { key: b"k", value: &value, ..KeyValue::default() };
+            let pair = KeyValue { key: b"k", value: &value, modified: main, ..KeyValue::default() };
             (arena.append(Rev { main, sub: 0 }, false, &pair).0, value.clone())
         };
         let written: Vec<_> = (2..300).map(&mut append).collect();

@@ -74,6 +74,20 @@ impl Copier {
         is_intact.then_some(value)
     }
 
+    /// Calls `with` with a version's value, wherever it is.
+    pub(crate) fn with_value<R>(
+        &mut self,
+        arena: &Arena,
+        record: &Record<'_>,
+        with: impl FnOnce(&[u8]) -> R,
+    ) -> Result<R, OpError> {
+        if record.inline().is_some() {
+            return Ok(with(record.stored().value));
+        }
+        let value = self.value(record, &arena.values.find(record.rev()));
+        Ok(with(&value.ok_or(OpError::Unreadable)?))
+    }
+
     pub(crate) fn has_holes(&self) -> bool {
         !self.holes.is_empty()
     }
@@ -96,13 +110,7 @@ impl Arena {
         record: &Record<'_>,
         with: impl FnOnce(&[u8]) -> R,
     ) -> Result<R, OpError> {
-        if record.inline().is_some() {
-            return Ok(with(record.stored().value));
-        }
-        let place = self.values.find(record.rev());
-        let mut copier = Copier::waiting(Reader::default());
-        let value = copier.value(record, &place).ok_or(OpError::Unreadable)?;
-        Ok(with(&value))
+        Copier::waiting(Reader::default()).with_value(self, record, with)
     }
 
     /// Appends a version as a record with its value inline, even if it is stored as a stub. Fails

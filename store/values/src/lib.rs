@@ -42,6 +42,7 @@ mod space;
 mod table;
 mod values;
 mod volume;
+mod window;
 
 pub use files::{Files, Numbers};
 pub use options::Options;

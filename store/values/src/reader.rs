@@ -12,6 +12,7 @@ use crate::block;
 use crate::cache::Key;
 use crate::dictionary;
 use crate::segment::{Segment, damaged, with_path};
+use crate::window::Window;
 
 /// Bytes that one request may decompress on a thread that must not wait: less than a
 /// millisecond.
@@ -98,6 +99,7 @@ pub struct Reader {
     /// The block that was read last. In the files of older releases, neighbouring revisions share
     /// a block, so the next value is often in it.
     last: Option<(Key, Bytes)>,
+    window: Window,
 }
 
 impl Default for Reader {
@@ -109,6 +111,7 @@ impl Default for Reader {
             logs_failures: true,
             uses_cache: true,
             last: None,
+            window: Window::default(),
         }
     }
 }
@@ -153,12 +156,14 @@ impl Reader {
     /// Decompresses a block, if the budget allows it and the system's page cache has the block.
     fn load_from_page_cache(&mut self, stored: &Stored) -> Option<Bytes> {
         self.budget = self.budget.checked_sub(stored.plain_bytes as usize)?;
-        let mut bytes = vec![0; stored.bytes as usize];
-        let is_read = stored.segment.file.read_cached_at(stored.offset, &mut bytes);
-        if !is_read {
-            return None;
-        }
-        let plain = stored.unpack(&bytes)?;
+        let read = |offset, bytes: &mut [u8]| stored.segment.file.read_cached_at(offset, bytes);
+        let plain = match self.window.block(stored, read) {
+            Some(bytes) => stored.unpack(bytes)?,
+            None => {
+                let mut bytes = vec![0; stored.bytes as usize];
+                read(stored.offset, &mut bytes).then(|| stored.unpack(&bytes))??
+            }
+        };
         Some(self.keep(stored, plain))
     }
 
@@ -190,10 +195,16 @@ impl Reader {
 
     /// Returns the plain block of a value, from a cache or from the disk.
     fn plain(&mut self, stored: &Stored) -> io::Result<Bytes> {
-        match self.cached(stored) {
-            Some(plain) => Ok(plain),
-            None => Ok(self.keep(stored, stored.load()?)),
+        if let Some(plain) = self.cached(stored) {
+            return Ok(plain);
         }
+        let read = |offset, bytes: &mut [u8]| stored.segment.file.read_at(offset, bytes).is_ok();
+        // `load` also reports the damage of a block that was read ahead.
+        let plain = match self.window.block(stored, read).and_then(|bytes| stored.unpack(bytes)) {
+            Some(plain) => plain,
+            None => stored.load()?,
+        };
+        Ok(self.keep(stored, plain))
     }
 
     fn cached(&self, stored: &Stored) -> Option<Bytes> {

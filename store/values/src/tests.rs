@@ -106,6 +106,34 @@ fn a_reader_that_must_not_wait_leaves_the_disk_alone() {
     assert_eq!(Reader::default().try_read(&values.find(rev(1))).unwrap(), value(1));
 }
 
+/// A pass in the order of revisions takes few reads. If the long ones fail, as they do around a bad
+/// sector, each value is read alone, and no file counts as damaged.
+#[test]
+fn a_pass_reads_ahead() {
+    let disk = SimDisk::new(0);
+    let options = Options { block_bytes: 1, segment_bytes: 1 << 20, cache_bytes: 0, ..SMALL };
+    let files = Files::open(Arc::new(disk.clone()), options).unwrap();
+    let values = filled(&files, 2000);
+    let pass = |mut reader: Reader, mains: std::ops::Range<i64>| {
+        let before = disk.calls();
+        for main in mains {
+            assert_eq!(reader.read(&values.find(rev(main))).unwrap(), value(main), "{main}");
+        }
+        disk.calls() - before
+    };
+    let calls = pass(Reader::passing(), 1..2000);
+    assert!(calls < 20, "{calls}");
+
+    // The first value is read alone. Each further one begins with a long read.
+    let reads = std::sync::atomic::AtomicU64::new(0);
+    disk.on_call(move |_, _| match reads.fetch_add(1, std::sync::atomic::Ordering::Relaxed) % 2 {
+        0 => Ok(()),
+        _ => Err(io::ErrorKind::InvalidData.into()),
+    });
+    pass(Reader::passing(), 1..100);
+    assert!(files.damaged_segments().is_empty());
+}
+
 /// Files go when neither a copy nor a snapshot needs them, and then take about twice what is kept
 /// at most.
 #[test]
