@@ -178,15 +178,15 @@ pub fn status(db: &Db) -> Result<Status, Error> {
 /// # Errors
 /// If the file cannot be read, is damaged or is not etcd's, or a temporary file cannot be written.
 pub fn read(db: &Db) -> Result<(Store, Contents), Error> {
-    read_in(db, &std::env::temp_dir())
+    read_into(db, Files::scratch(&std::env::temp_dir()))
 }
 
-/// As [`read`], with the temporary files in this directory.
+/// As [`read`], with the long values in these files.
 ///
 /// # Errors
 /// As [`read`].
-pub fn read_in(db: &Db, scratch: &Path) -> Result<(Store, Contents), Error> {
-    let mut builder = Builder::new(Some(Files::scratch(scratch)));
+pub fn read_into(db: &Db, files: Arc<Files>) -> Result<(Store, Contents), Error> {
+    let mut builder = Builder::new(Some(files));
     let contents = schema::read(db, |written| Ok(builder.push(&written)?))?;
     let store = builder.finish(contents.rest())?;
     Ok((store, contents))

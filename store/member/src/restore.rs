@@ -23,7 +23,7 @@ pub use synod_etcd_files::image::Hash;
 use synod_etcd_files::{Error, image};
 use synod_front::service::SECTOR_BYTES;
 use synod_kv::Store;
-use synod_kv::values::Files;
+use synod_kv::values::{Files, Options};
 use synod_wal::{Identity, Log, LogOptions, RealDisk};
 
 use crate::config::{ClusterState, Settings};
@@ -110,17 +110,18 @@ impl Image {
     /// # Errors
     /// If the state is inconsistent.
     pub fn read(&self) -> Result<(Store, Contents), ImageError> {
-        self.read_in(&std::env::temp_dir())
+        self.read_into(Files::scratch(&std::env::temp_dir()))
     }
 
-    pub(crate) fn read_in(&self, scratch: &Path) -> Result<(Store, Contents), ImageError> {
+    /// As [`Image::read`], with the long values in these files.
+    pub(crate) fn read_into(&self, files: Arc<Files>) -> Result<(Store, Contents), ImageError> {
         match &self.state {
             State::Etcd(db) => {
-                Ok(image::read_in(db, scratch).map_err(|error| error.within(&self.path))?)
+                Ok(image::read_into(db, files).map_err(|error| error.within(&self.path))?)
             }
             State::Own(state) => {
                 let mut store = Store::new();
-                store.keep_values_in(Files::scratch(scratch));
+                store.keep_values_in(files);
                 let wrong = |error: io::Error| ImageError::Wrong {
                     path: self.path.clone(),
                     what: error.to_string(),
@@ -207,13 +208,11 @@ pub fn restore(
     revisions: Revisions,
 ) -> Result<(), MemberError> {
     check(settings)?;
-    // Temporary files go to the data directory's disk, which must have room for the store anyway.
-    // The system's temporary directory may be too small.
-    let scratch =
-        settings.data_dir.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
-    let (store, _) =
-        image.read_in(scratch).map_err(|error| MemberError::Founding(error.to_string()))?;
-    found(settings, store, revisions)
+    let load = |files| match image.read_into(files) {
+        Ok((store, _)) => Ok(store),
+        Err(error) => Err(MemberError::Founding(error.to_string())),
+    };
+    create_directory(settings, load, revisions)
 }
 
 /// As `restore`, for a store that is already loaded.
@@ -222,7 +221,7 @@ pub fn restore(
 /// As [`restore`].
 pub fn found(settings: &Settings, store: Store, revisions: Revisions) -> Result<(), MemberError> {
     check(settings)?;
-    create_directory(settings, store, revisions)
+    create_directory(settings, |_| Ok(store), revisions)
 }
 
 /// Checks whether a cluster can be created from a state, as far as flags and disk show.
@@ -264,11 +263,11 @@ pub fn check(settings: &Settings) -> Result<(), MemberError> {
 /// Creates the data directory of a restored member, and moves its log to `--wal-dir`.
 fn create_directory(
     settings: &Settings,
-    store: Store,
+    load: impl FnOnce(Arc<Files>) -> Result<Store, MemberError>,
     revisions: Revisions,
 ) -> Result<(), MemberError> {
     let lock = LayoutLock::take(&settings.data_dir)?;
-    lay_out(settings, &lock, Membership::find(settings)?, store, revisions)?;
+    lay_out(settings, &lock, Membership::find(settings)?, load, revisions)?;
     let paths = Paths::of(&settings.data_dir);
     Ok(log_move::run(&paths.log, settings.wal_dir.as_ref().unwrap_or(&paths.log))?)
 }
@@ -285,18 +284,28 @@ pub(crate) fn can_begin(settings: &Settings) -> Result<(), MemberError> {
     }
 }
 
-/// Creates `member/` from this state, with the log in its default place.
+/// Creates `member/` from the state that `load` returns, with the log in its default place. `load`
+/// gets the member's files: values that it puts there are compressed once, and never read back.
 /// The caller must have checked `can_begin`, or this panics.
 pub(crate) fn lay_out(
     settings: &Settings,
     lock: &LayoutLock,
     membership: Membership,
-    store: Store,
+    load: impl FnOnce(Arc<Files>) -> Result<Store, MemberError>,
     revisions: Revisions,
 ) -> Result<(), MemberError> {
     let data_dir = settings.data_dir.display();
     let refuse =
         |error: io::Error| MemberError::Founding(format!("the snapshot cannot be used: {error}"));
+    let unwritten = |error: io::Error| {
+        MemberError::Founding(format!("{data_dir}: the state cannot be written: {error}"))
+    };
+    let staging = Staging::begin(&settings.data_dir, lock)?;
+    let paths = staging.paths.clone();
+    let disk = Arc::new(paths.disk(RealDisk::open(&paths.state)?, &paths.log)?);
+    let options = Options { cache_bytes: 0, ..Options::default() };
+    let files = Files::open(disk.clone(), options).map_err(unwritten)?;
+    let store = load(files.clone()).inspect_err(|_| staging.abandon())?;
     let (bump, choice) = match revisions {
         Revisions::Skip => (0, u64::MAX),
         Revisions::Bump(bump) => (bump, bump),
@@ -310,22 +319,18 @@ pub(crate) fn lay_out(
         .consensus
         .founding(FIRST, membership.founding_members())
         .expect("it was asked before whether it can");
-    let founding = store.found(FIRST, bump).map_err(refuse)?;
+    let founding = store.found(FIRST, bump).map_err(refuse).inspect_err(|_| staging.abandon())?;
+    while files.seal().map_err(unwritten)? {}
 
-    let staging = Staging::begin(&settings.data_dir, lock)?;
-    let paths = staging.paths.clone();
-    let disk = paths.disk(RealDisk::open(&paths.state)?, &paths.log)?;
     let identity = Identity { cluster: membership.cluster, node: membership.member };
-    let (mut log, _) = Log::open(Arc::new(disk), identity, LogOptions::default())?;
+    let (mut log, _) = Log::open(disk, identity, LogOptions::default())?;
     let mut writer = log.snapshots().create(FIRST)?;
-    let written = founding.write_to(&mut writer);
-    written.map_err(|error| {
-        MemberError::Founding(format!("{data_dir}: the state cannot be written: {error}"))
-    })?;
+    founding.save(FIRST, &mut writer).map_err(unwritten)?;
     writer.finish()?;
     log.checkpoint(FIRST, &records)?.remove()?;
     log.mark()?;
-    drop(log);
+    // They hold the lock of the directory.
+    drop((log, files));
     if revisions == Revisions::Skip {
         plan_skip(&paths, Some(revision))?;
     }

@@ -51,7 +51,7 @@ pub(crate) fn restored(settings: &Settings, lock: &LayoutLock) -> Result<(), Mem
     let member = NodeId(holding.member);
     let revision = holding.store.revision();
     let membership = Membership { cluster, member, founders, ..Membership::from_flags(settings) };
-    restore::lay_out(settings, lock, membership, holding.store, restore::Revisions::KEEP)?;
+    restore::lay_out(settings, lock, membership, |_| Ok(holding.store), restore::Revisions::KEEP)?;
     tracing::info!(
         data_dir = %settings.data_dir.display(),
         revision,

@@ -213,6 +213,11 @@ impl Staging {
         Ok(Staging { paths, target: data_dir.join(MEMBER) })
     }
 
+    /// Removes the directory, because the snapshot is unusable. If that fails, a start names it.
+    pub(crate) fn abandon(&self) {
+        let _ = fs::remove_dir_all(&self.paths.state);
+    }
+
     /// Makes the complete directory the member. What etcd's tools have restored in its place is
     /// kept as `member/etcd`.
     pub(crate) fn commit(self) -> Result<(), DataDirError> {

@@ -108,7 +108,8 @@ pub(super) async fn restore(
         Choice::OwnSnapshot(store) => (*store, None),
     };
     let revision = store.revision();
-    restore::lay_out(settings, lock, Membership::find(settings)?, store, options.revisions)?;
+    let membership = Membership::find(settings)?;
+    restore::lay_out(settings, lock, membership, |_| Ok(store), options.revisions)?;
     // The running member keeps serving the choice, for peers that restart before their download is
     // complete.
     let path = Paths::of(&settings.data_dir).state.join(RESTORE_FILE);

@@ -10,6 +10,7 @@ use std::path::Path;
 use synod_backup::host::OBJECT_AT_URL;
 use synod_backup::{Client, Error};
 use synod_kv::Store;
+use synod_kv::values::Files;
 
 use crate::config::RestoreOptions;
 use crate::restore::{Hash, Image, ImageError};
@@ -40,7 +41,7 @@ pub(super) async fn read(
             image?
         }
     };
-    let (store, _) = image.read_in(data_dir).map_err(unusable)?;
+    let (store, _) = image.read_into(Files::scratch(data_dir)).map_err(unusable)?;
     if digest.is_some_and(|digest| digest != store.digest()) {
         let why = "another member has restored a different snapshot; all need the same file. If the other \
                    member has the wrong one, correct it and delete that member's data";
