@@ -51,6 +51,8 @@ synod_core::thread_mutants! {
     WatchHearsThePast,
     /// Progress is reported to watchers that still lag (etcd 15220).
     WatchProgressAhead,
+    /// After a read, progress is reported to watchers that still lag.
+    ReadReportsProgressAhead,
     /// A deletion at the compacted revision is not reported (etcd 19179).
     WatchLosesDeletion,
     /// A watcher misses the changes that a restored snapshot contains.

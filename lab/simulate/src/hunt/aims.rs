@@ -190,6 +190,7 @@ const AIMS: &[Aim] = &[
         mutants: &[
             ("store", "checks-for-clients watch-loses-deletion watch-tears-revisions"),
             ("store", "watch-loses-when-full watch-tells-twice watch-skips watch-progress-ahead"),
+            ("store", "read-reports-progress-ahead"),
             ("store", "page-from-later-revision watch-invents-event refuses-as-compacted"),
         ],
     },

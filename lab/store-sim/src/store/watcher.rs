@@ -83,7 +83,8 @@ impl Watchers<SimulatedStore> for StoreWatchers {
         let hub = machine.store.hub();
         hub.limit_queues(QUEUE_BYTES_MAX);
         let stream = hub.open_stream();
-        let flags = WatchFlags { prev_kv: true, ..WatchFlags::default() };
+        hub.set_audience(stream, number as u64);
+        let flags = WatchFlags { prev_kv: true, progress_notify: true, ..WatchFlags::default() };
         let request = WatchRequest {
             range_end: Bytes::from_static(&[0]),
             start_revision: watcher.next,
@@ -97,7 +98,12 @@ impl Watchers<SimulatedStore> for StoreWatchers {
 
     fn request_progress(&mut self, number: usize, machine: &mut SimulatedStore) {
         if let Some((stream, _)) = self.watchers[number].stream {
-            machine.store.hub().progress(stream);
+            // Every other time, the watcher's connection reads a key instead.
+            if machine.store.revision() % 2 == 0 {
+                machine.store.hub().progress(stream);
+            } else {
+                machine.store.hub().report_progress(number as u64, b"");
+            }
         }
     }
 

@@ -118,7 +118,7 @@ pub(crate) struct Account {
     /// The identity under which fair admission counts the account's calls.
     pub(crate) id: ClientId,
     /// The account's key in `Table::open`.
-    number: u64,
+    pub(super) number: u64,
     load: Arc<Mutex<RecentLoad>>,
     table: Arc<ClientTable>,
 }

@@ -4,9 +4,11 @@
 //! admission.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
+use synod_kv::watch::AudienceId;
 
 use super::clients::{Account, ClientTable, Load};
 use crate::fairness::ClientId;
@@ -22,6 +24,8 @@ pub(crate) struct Remote {
     default: Arc<Account>,
     /// The accounts of the connection's users, the oldest first.
     users: Mutex<Vec<Arc<Account>>>,
+    /// Whether a watch of this connection has ever asked for progress notifications.
+    wants_progress: AtomicBool,
 }
 
 impl Remote {
@@ -32,7 +36,12 @@ impl Remote {
     ) -> Arc<Remote> {
         let default =
             Arc::new(clients.open(certificate_name.as_deref().unwrap_or_default(), address.into()));
-        Arc::new(Remote { certificate_name, default, users: Mutex::default() })
+        Arc::new(Remote {
+            certificate_name,
+            default,
+            users: Mutex::default(),
+            wants_progress: false.into(),
+        })
     }
 
     /// Returns the account for work that belongs to no single call. The connection's newest user
@@ -98,6 +107,19 @@ impl Origin {
         if let Some(account) = self.account() {
             account.add(load);
         }
+    }
+
+    /// Notes that a watch of this connection asks for progress, and returns the connection's
+    /// audience at the hub.
+    pub(crate) fn ask_for_progress(&self) -> Option<AudienceId> {
+        self.0.as_ref()?.remote.wants_progress.store(true, Relaxed);
+        self.audience()
+    }
+
+    /// The connection's audience, if a watch has asked for progress.
+    pub(crate) fn audience(&self) -> Option<AudienceId> {
+        let remote = &self.0.as_ref()?.remote;
+        remote.wants_progress.load(Relaxed).then(|| remote.default.number)
     }
 }
 

@@ -319,7 +319,9 @@ impl Service {
         let range = request::range(body)?;
         let _admitted = self.reads.admit(|| who.client.flow(&range.key))?;
         self.ready_to_read(metadata, range.serializable, kind_of_read(range.revision)).await?;
-        match self.read_narrow(who, &range)? {
+        let narrow = self.read_narrow(who, &range)?;
+        self.report_progress(&metadata.origin, &range);
+        match narrow {
             Some(payload) => Ok(payload),
             None => Box::pin(self.read_broad(who, range)).await,
         }

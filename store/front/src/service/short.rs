@@ -294,7 +294,9 @@ impl Service {
     /// needs a read barrier, the caller must have waited for it.
     pub(crate) fn end_read<'a>(&'a self, read: PendingRead<'a>) -> Progress<'a> {
         let PendingRead { call, who, mut range, admitted } = read;
-        if let Some(answer) = self.read_narrow(&who, &range).transpose() {
+        let narrow = self.read_narrow(&who, &range);
+        self.report_progress(&call.tally.record.origin, &range);
+        if let Some(answer) = narrow.transpose() {
             return call.end(answer);
         }
         // The read may take long, and its keys must not keep the whole buffer in memory.

@@ -17,6 +17,7 @@ use synod_api::etcdserverpb::watch_create_request::FilterType;
 use synod_api::etcdserverpb::watch_request::RequestUnion;
 use synod_kv::OpError;
 use synod_kv::budget::Share;
+use synod_kv::op::RangeRequest;
 use synod_kv::watch::{
     EventBatch, StreamId, TAKEN_BACK, WatchFlags, WatchOutput, WatchRefusal, WatchRequest,
 };
@@ -26,6 +27,7 @@ use super::{Service, decode};
 use crate::backend::{HubStream, awaits_values};
 use crate::call::completions::ConnectionCall;
 use crate::call::metadata::Metadata;
+use crate::call::origin::Origin;
 use crate::call::payload::{Framed, Payload};
 use crate::call::stream::{Inbox, Outbox, poll_once};
 use crate::contract::{Call, Level};
@@ -265,6 +267,11 @@ impl Service {
                 let checked = who.and_then(|who| {
                     who.check(&store, |auth, caller| auth.watch(caller, &request)).map(|()| who)
                 });
+                if request.flags.progress_notify
+                    && let Some(audience) = metadata.origin.ask_for_progress()
+                {
+                    store.hub().set_audience(stream, audience);
+                }
                 let bytes = store.hub().watcher_bytes(stream) + request.memory_bytes();
                 match checked {
                     Ok(_) if share.set(bytes).is_err() => {
@@ -351,6 +358,20 @@ impl Service {
             }
         };
         put(reply::watch(&self.header(revision), &watched, Vec::new()));
+    }
+
+    /// After a linearizable read, tells the revision to the watches of its connection that have asked
+    /// for progress. Their client may be waiting for them to come as far as the read.
+    pub(super) fn report_progress(&self, origin: &Origin, range: &RangeRequest) {
+        let Some(audience) = origin.audience() else { return };
+        if range.serializable || range.revision > 0 {
+            return;
+        }
+        let mut store = self.backend.store().write();
+        store.hub().report_progress(audience, &range.key);
+        let ready = store.hub().take_ready();
+        drop(store);
+        self.backend.wakers().wake(ready);
     }
 
     /// Sends progress notifications at this interval to the idle watches that have asked for them,

@@ -222,6 +222,38 @@ async fn idle_watches_get_progress() {
     }
 }
 
+/// A linearizable read tells the revision to the watches of its connection that asked for progress,
+/// and to no others. An event for all of them shows that nothing else was on its way.
+#[tokio::test]
+async fn a_read_reports_progress_to_its_connection() {
+    let served =
+        Served::with(Default::default(), synod_front::http::Access::new(vec![], vec![])).await;
+    let own = Grpc::connect(served.address).await;
+    let other = Grpc::connect(served.address).await;
+    let mut watches = Vec::new();
+    for (grpc, asks) in [(&own, true), (&own, false), (&other, true)] {
+        let mut watch = grpc.open(Method::Watch.path(), &[]).await;
+        watch.say(&create_with(|create| {
+            create.key = "a".into();
+            create.progress_notify = asks;
+        }));
+        assert!(next(&mut watch).await.created);
+        watches.push(watch);
+    }
+    for serializable in [true, false] {
+        let _: pb::PutResponse = own.call(Method::Put, &put("other", "1")).await.one();
+        let read = pb::RangeRequest { key: "a".into(), serializable, ..Default::default() };
+        let _: pb::RangeResponse = own.call(Method::Range, &read).await.one();
+    }
+    let told = next(&mut watches[0]).await;
+    assert_eq!((told.header.unwrap().revision, told.events.len()), (3, 0));
+
+    let _: pb::PutResponse = own.call(Method::Put, &put("a", "1")).await.one();
+    for watch in &mut watches {
+        assert_eq!(next(watch).await.events.len(), 1);
+    }
+}
+
 /// Watches share an eighth of the memory limit. One beyond it is refused alone, and a canceled watch
 /// makes room.
 #[tokio::test]

@@ -24,6 +24,7 @@
 //! | this one | creating watchers; publishing a write to the synced ones |
 //! | `catch_up` | serving lagging watchers from the history |
 //! | `stream`, `event` | a stream's queue, and the encoding of events |
+//! | `progress` | progress notifications |
 //! | `room` | how much memory a stream gets, and watchers that wait for it |
 //! | `spans`, `ranges` | finding the groups that watch a key |
 //! | `hold` | watchers that wait for a large deletion |
@@ -34,6 +35,7 @@ mod catch_up;
 mod event;
 mod hold;
 mod owners;
+mod progress;
 mod ranges;
 mod room;
 mod spans;
@@ -52,6 +54,7 @@ pub use crate::interval::prefix_end;
 use event::Batcher;
 pub use event::{EventBatch, Queued};
 pub use owners::WatchOwner;
+pub use progress::AudienceId;
 use room::Room;
 use spans::{GroupId, Span, Spans};
 use stream::{Stream, UnreadableEvent, WatcherId};
@@ -152,6 +155,8 @@ struct Watcher {
     /// The first revision that has not been queued. While the watcher is synced, only its own
     /// events advance this, so it may be far below the store's revision.
     next: i64,
+    /// The last revision that its client has learned from a fresh event, or after a read.
+    told: i64,
     flags: WatchFlags,
     /// Whether the watcher got events since the last round of progress notifications. Its creation
     /// does not count, or the first notification could take two intervals, where etcd takes one.
@@ -206,6 +211,7 @@ pub struct Hub {
     /// See [`Hub::limit_batches`].
     batch_bytes_max: usize,
     owners: owners::Owners,
+    audiences: progress::Audiences,
     hold: hold::Hold,
     /// A pass that has stopped within a large revision.
     suspended: Option<catch_up::Pass>,
@@ -234,6 +240,7 @@ impl Default for Hub {
             queue_bytes_max: WATCH_QUEUE_BYTES_MAX,
             batch_bytes_max: usize::MAX,
             owners: owners::Owners::default(),
+            audiences: progress::Audiences::default(),
             hold: hold::Hold::default(),
             suspended: None,
             versions_at_once: DELETED_AT_ONCE_MAX,
@@ -343,6 +350,7 @@ impl Hub {
             memory_bytes: request.memory_bytes() as u32,
             state: WatcherState::Lagging,
             next,
+            told: 0,
             flags: request.flags,
             was_active: false,
             is_held: false,
@@ -353,6 +361,9 @@ impl Hub {
         let open = self.streams.get_mut(stream).expect("the caller has it");
         open.watchers.insert(watch_id, id);
         open.watcher_bytes += request.memory_bytes();
+        if let Some(audience) = open.audience.filter(|_| request.flags.progress_notify) {
+            self.audiences.add(audience, &request.key, id);
+        }
         if next > self.revision {
             self.sync(id);
         } else {
@@ -366,43 +377,6 @@ impl Hub {
         if let Some(watcher) = open.watchers.remove(&watch_id) {
             self.remove_watcher(watcher);
             self.queue_reply(stream, WatchOutput::Canceled { watch_id, revision: self.revision });
-        }
-    }
-
-    /// Replies to a progress request: one message for the stream, after the queued events, if all
-    /// its watchers are synced. If not, or if it has no watchers, there is no reply, as in etcd.
-    pub fn progress(&mut self, stream: StreamId) {
-        let Some(open) = self.streams.get(stream) else { return };
-        // A client resumes after the reported revision, so it would lose the events that a lagging
-        // watcher still misses.
-        let all_current =
-            open.watchers.values().all(|id| self.watchers[*id].is_current(self.revision));
-        mutant!(WatchProgressAhead => let all_current = true);
-        if !open.watchers.is_empty() && all_current {
-            // In etcd's protocol, the ID -1 addresses all watchers of the stream.
-            self.queue_reply(
-                stream,
-                WatchOutput::Progress { watch_id: -1, revision: self.revision },
-            );
-        }
-    }
-
-    /// Sends one round of progress notifications to every synced watcher that asked for them and
-    /// got nothing since the last round. The server calls this periodically.
-    pub fn notify_progress(&mut self) {
-        let mut quiet: Vec<(WatcherId, StreamId, i64)> = Vec::new();
-        for (id, watcher) in &mut self.watchers {
-            let was_active = std::mem::take(&mut watcher.was_active);
-            let is_current = watcher.is_current(self.revision);
-            // A client that does not read would otherwise collect one notification in every round.
-            let has_room = self.streams[watcher.stream].has_room_for_replies();
-            if watcher.flags.progress_notify && is_current && !was_active && has_room {
-                quiet.push((id, watcher.stream, watcher.watch_id));
-            }
-        }
-        quiet.sort_unstable();
-        for (_, stream, watch_id) in quiet {
-            self.queue_reply(stream, WatchOutput::Progress { watch_id, revision: self.revision });
         }
     }
 
@@ -511,6 +485,9 @@ impl Hub {
             return false;
         }
         watcher.next = next;
+        if watcher.is_synced() {
+            watcher.told = next - 1;
+        }
         watcher.was_active = true;
         stream.push_events(watcher.watch_id, watcher.flags.fragment, batch.clone());
         announce(&mut self.ready, watcher.stream, stream);
@@ -552,6 +529,7 @@ impl Hub {
         self.unsync(id);
         let Some(watcher) = self.watchers.remove(id) else { return };
         self.owners.remove_watcher(id);
+        self.audiences.remove(id);
         if let Some(stream) = self.streams.get_mut(watcher.stream) {
             stream.watcher_bytes -= watcher.memory_bytes as usize;
         }

@@ -182,6 +182,8 @@ pub(super) struct Stream {
     pub(super) parked: VecDeque<(WatcherId, usize)>,
     /// Whether the stream is in the hub's list of those that wait for the budget.
     pub(super) is_starved: bool,
+    /// See [`Hub::set_audience`](super::Hub::set_audience).
+    pub(super) audience: Option<u64>,
     /// Where the search for a free watcher ID continues.
     next_id: i64,
     /// Whether another thread is reading the values of the stream's next message.

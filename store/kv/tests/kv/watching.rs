@@ -362,3 +362,42 @@ impl Stream {
         }
     }
 }
+
+/// Watches of these keys on one stream of audience 1; all but the first ask for progress.
+fn audience_of(keys: impl Iterator<Item = String>) -> (Store, StreamId) {
+    let mut store = Store::new();
+    let stream = store.hub().open_stream();
+    store.hub().set_audience(stream, 1);
+    for (number, key) in keys.enumerate() {
+        let flags = WatchFlags { progress_notify: number > 0, ..WatchFlags::default() };
+        store.hub().create(stream, &WatchRequest { key: key.into(), flags, ..Default::default() });
+        assert!(matches!(store.hub().poll(stream), Some(WatchOutput::Created { .. })));
+    }
+    (store, stream)
+}
+
+/// The watches that are notified after an audience has read a key.
+fn notified(store: &mut Store, stream: StreamId, audience: u64, key: &str) -> Vec<i64> {
+    store.hub().report_progress(audience, key.as_bytes());
+    let watch_id = |output| match output {
+        WatchOutput::Progress { watch_id, revision: 1 } => watch_id,
+        other => panic!("{other:?}"),
+    };
+    std::iter::from_fn(|| store.hub().poll(stream)).map(watch_id).collect()
+}
+
+/// A read notifies only its own connection's watches that have asked, once for each revision.
+#[test]
+fn a_read_reports_progress_once() {
+    let (mut store, stream) = audience_of(["a", "b", "c"].map(String::from).into_iter());
+    assert_eq!(notified(&mut store, stream, 2, "x"), []);
+    assert_eq!(notified(&mut store, stream, 1, "x"), [1, 2]);
+    assert_eq!(notified(&mut store, stream, 1, "x"), []);
+}
+
+/// Among thousands of watches, a read notifies those next to its key.
+#[test]
+fn a_read_costs_little_beside_many_watches() {
+    let (mut store, stream) = audience_of((0..5000).map(|number| format!("/{number:04}/")));
+    assert_eq!(notified(&mut store, stream, 1, "/1234"), [1233, 1232, 1234, 1235]);
+}
