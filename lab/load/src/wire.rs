@@ -157,8 +157,8 @@ impl Wire {
         &mut self.out
     }
 
-    /// Starts a call.
-    pub(crate) fn begin(&mut self, ask: &Ask, token: u64, wants: Wants) {
+    /// Starts a call, and returns its stream.
+    pub(crate) fn begin(&mut self, ask: &Ask, token: u64, wants: Wants) -> u32 {
         let id = self.next_stream;
         self.next_stream += 2;
         let start = self.out.len();
@@ -195,6 +195,12 @@ impl Wire {
         let has_one_request =
             wants != Wants::Messages || ask.method.shape() == synod_api::Shape::ServerStream;
         self.send(id, ask.framed.clone(), has_one_request);
+        id
+    }
+
+    /// Sends a further request on the open stream of a call that [wants messages](Wants::Messages).
+    pub(crate) fn say(&mut self, stream: u32, ask: &Ask) {
+        self.send(stream, ask.framed.clone(), false);
     }
 
     /// Appends a field that all requests share. `:path` has several values, so its entries are

@@ -34,7 +34,7 @@ pub(super) struct Options {
     /// Updates of pods per second
     #[arg(long, default_value_t = 200.0)]
     pod_rate: f64,
-    /// Number of watchers; each gets every update with the previous value
+    /// Number of API servers; each watches all objects, and they share one read for each update
     #[arg(long, default_value_t = 3)]
     watchers: usize,
     /// Duration of the updates, in seconds

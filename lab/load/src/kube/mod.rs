@@ -1,5 +1,5 @@
 //! The load of a Kubernetes control plane: guarded updates of pods and node leases at fixed rates,
-//! watchers of everything, and a compaction and a list of all pods every period.
+//! API servers that watch both and read from their caches, and a compaction and a list of all pods every period.
 //!
 //! All clients share one task, in which each reads a bounded amount at a turn, so that none delays
 //! the others for long.
@@ -7,6 +7,7 @@
 mod costs;
 mod lister;
 mod plan;
+mod reads;
 mod report;
 mod watcher;
 mod writer;
@@ -30,6 +31,7 @@ use self::watcher::{Events, Watcher};
 use self::writer::{Resource, Writer};
 use crate::cluster::{Cluster, QUOTED_LINES, settle};
 use crate::compact::revision;
+use crate::measure::Meter;
 use crate::objects::Objects;
 use crate::units::short;
 
@@ -61,7 +63,9 @@ pub async fn run(plan: &Plan, cluster: Option<&Cluster>, say: impl Fn(&str)) -> 
     let first = revision(plan.endpoints[0], &plan.prefix).await?;
     let mut watchers = Vec::new();
     for endpoint in plan.endpoints.iter().cycle().take(plan.watchers) {
-        watchers.push(Watcher::open(*endpoint, &plan.prefix, first).await?);
+        for (kind, prefix) in [plan.pods_prefix(), plan.leases_prefix()].iter().enumerate() {
+            watchers.push(Watcher::open(*endpoint, kind, prefix, first).await?);
+        }
     }
     let writer = Writer::new(resources, &plan.endpoints, first).await?;
     let before = cluster.map(costs::counters).transpose()?;
@@ -102,8 +106,7 @@ async fn create(
         Resource::new(Objects::new(prefix, bytes, plan.is_random), count, rate, plan.is_scattered)
     };
     let mut pods = resource(plan.pods_prefix(), plan.pods, plan.pod_bytes, plan.pod_rate);
-    let mut leases =
-        resource(format!("{}leases/", plan.prefix), plan.nodes, LEASE_BYTES, plan.lease_rate());
+    let mut leases = resource(plan.leases_prefix(), plan.nodes, LEASE_BYTES, plan.lease_rate());
     let mut sampled = Instant::now();
     let mut reported = Instant::now();
     for (resource, name, count) in
@@ -144,6 +147,7 @@ async fn load(
     };
     let writer = RefCell::new(writer);
     let mut lister = Lister::default();
+    let mut reads = Meter::default();
     let mut samples = tokio::time::interval(SAMPLE_EVERY);
     samples.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let writing = poll_fn(|context| {
@@ -151,7 +155,11 @@ async fn load(
             sample();
         }
         let is_over = writer.borrow_mut().poll(&clock, context)?;
-        watchers.iter_mut().for_each(|watcher| watcher.poll(context));
+        // The API servers take turns with the reads of the updates. Each has two watchers.
+        for (place, watcher) in (0..).zip(&mut watchers) {
+            let due = (writer.borrow().started(watcher.kind) + place / 2) / plan.watchers as u64;
+            watcher.poll(context, due, &mut reads);
+        }
         if is_over { Poll::Ready(anyhow::Ok(())) } else { Poll::Pending }
     });
     let outcome = tokio::select! {
@@ -161,7 +169,7 @@ async fn load(
     };
     let writes = writer.into_inner().finish(begin, clock.end.get().min(Instant::now()));
     let draining = poll_fn(|context| {
-        watchers.iter_mut().for_each(|watcher| watcher.poll(context));
+        watchers.iter_mut().for_each(|watcher| watcher.poll(context, 0, &mut reads));
         let is_done = watchers.iter().all(|watcher| watcher.is_done(&writes.acknowledged));
         if is_done { Poll::Ready(()) } else { Poll::Pending }
     });
@@ -171,7 +179,7 @@ async fn load(
     let mut events = Events::default();
     watchers.into_iter().for_each(|watcher| watcher.add_to(&mut events, &writes.acknowledged));
     let failure = outcome.err().map(|error| format!("{error:#}"));
-    Load { writes, events, lister, unfinished_list: clock.listed.get(), failure }
+    Load { writes, reads, events, lister, unfinished_list: clock.listed.get(), failure }
 }
 
 async fn show_progress(writer: &RefCell<Writer>, clock: &Clock, say: &impl Fn(&str)) -> ! {

@@ -31,7 +31,7 @@ pub struct Plan {
     pub pod_bytes: usize,
     /// Updates of pods per second.
     pub pod_rate: f64,
-    /// Watchers of all objects.
+    /// API servers, each of which watches all objects.
     pub watchers: usize,
     /// The duration of the updates.
     pub duration: Duration,
@@ -75,6 +75,10 @@ impl Plan {
 
     pub(super) fn pods_prefix(&self) -> String {
         format!("{}pods/", self.prefix)
+    }
+
+    pub(super) fn leases_prefix(&self) -> String {
+        format!("{}leases/", self.prefix)
     }
 
     pub(super) fn lease_rate(&self) -> f64 {

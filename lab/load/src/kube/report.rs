@@ -18,6 +18,8 @@ use crate::units::{each_second, micros, short};
 /// What the clients have measured.
 pub(super) struct Load {
     pub(super) writes: Writes,
+    /// The consistent reads from the caches.
+    pub(super) reads: Meter,
     pub(super) events: Events,
     pub(super) lister: Lister,
     /// The pods that a list had read when the run ended.
@@ -82,12 +84,13 @@ impl Report {
     }
 
     fn errors(&self) -> BTreeMap<String, u64> {
-        let Load { writes, events, lister, .. } = &self.load;
+        let Load { writes, reads, events, lister, .. } = &self.load;
         let mut errors = BTreeMap::new();
         let mut add = |kind: &str, why: &String, count: u64| {
             *errors.entry(format!("{kind}: {why}")).or_default() += count
         };
         writes.all.errors.iter().for_each(|(why, count)| add("write", why, *count));
+        reads.errors.iter().for_each(|(why, count)| add("read", why, *count));
         lister.compactions.errors.iter().for_each(|(why, count)| add("compaction", why, *count));
         lister.errors.iter().for_each(|why| add("list", why, 1));
         events.errors.iter().for_each(|why| add("watch", why, 1));
@@ -97,7 +100,7 @@ impl Report {
     /// Text for a terminal.
     #[must_use]
     pub fn text(&self) -> String {
-        let (plan, Load { writes, events, lister, unfinished_list, failure }) =
+        let (plan, Load { writes, reads, events, lister, unfinished_list, failure }) =
             (&self.plan, &self.load);
         let mut out = format!(
             "kube: {} nodes, {} pods of {} {}bytes updated at {}, {} watchers\n  {} writes in {:.2} s: {}\n",
@@ -120,6 +123,7 @@ impl Report {
         }
         latencies(&mut out, "latency", &writes.all);
         latencies(&mut out, "during lists", &writes.during_list);
+        latencies(&mut out, "cached reads", reads);
         let median =
             self.list_time().map(|time| format!(", median {}", short(time))).unwrap_or_default();
         let unfinished = unfinished_list
@@ -134,7 +138,7 @@ impl Report {
         );
         let _ = writeln!(
             out,
-            "  events: {} received, {} lost, {} not delivered by the end, {} out of order or without the previous value",
+            "  events: {} received, {} lost, {} not delivered by the end, {} out of order",
             events.received, events.lost, events.undelivered, events.wrong
         );
         if let Some(costs) = &self.costs {
@@ -181,7 +185,7 @@ impl Report {
     /// null.
     #[must_use]
     pub fn json(&self) -> Value {
-        let (plan, Load { writes, events, lister, unfinished_list, failure }) =
+        let (plan, Load { writes, reads, events, lister, unfinished_list, failure }) =
             (&self.plan, &self.load);
         let costs = self.costs.as_ref();
         let restart = costs.and_then(|costs| costs.restart);
@@ -211,6 +215,7 @@ impl Report {
             "latency_us": latency(&writes.all),
             "latency_max_us": writes.all.latencies.max() as f64 / 1e3,
             "latency_during_list_us": latency(&writes.during_list),
+            "read_latency_us": latency(reads),
             "lists": lister.times.len(),
             "list_us": self.list_time().map(micros),
             "unfinished_list_pods": unfinished_list,

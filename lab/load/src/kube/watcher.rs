@@ -1,7 +1,7 @@
-//! A watcher of all objects with their previous values, which records the revisions that it has
-//! received.
+//! An API server's cache of one resource: a watcher that records the revisions that it has received,
+//! and the reads that wait for it.
 //!
-//! They are compared with the revisions of acknowledged updates, so other clients' writes do not
+//! The revisions are compared with those of acknowledged updates, so other clients' writes do not
 //! look like gaps.
 
 use std::future::poll_fn;
@@ -13,7 +13,9 @@ use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_client::ServerAddress;
 
+use super::reads::Reads;
 use crate::connection::Connection;
+use crate::measure::Meter;
 use crate::objects::prefix_end;
 use crate::plan::DEADLINE;
 use crate::wire::{Received, Wants};
@@ -59,6 +61,8 @@ impl Revisions {
 /// The fields of `WatchResponse` that are checked. Keys and values are skipped without a copy.
 #[derive(Message)]
 struct Response {
+    #[prost(message, optional, tag = "1")]
+    header: Option<pb::ResponseHeader>,
     #[prost(bool, tag = "3")]
     created: bool,
     #[prost(bool, tag = "4")]
@@ -75,8 +79,6 @@ struct Response {
 struct Event {
     #[prost(message, optional, tag = "2")]
     kv: Option<Pair>,
-    #[prost(message, optional, tag = "3")]
-    prev_kv: Option<Pair>,
 }
 
 #[derive(Message)]
@@ -93,7 +95,7 @@ pub(super) struct Events {
     pub(super) lost: u64,
     /// Not yet received at the end.
     pub(super) undelivered: u64,
-    /// Repeated, out of order, or without the previous value.
+    /// Repeated, out of order, or after a progress notification that had passed it.
     pub(super) wrong: u64,
     /// Why watches ended early.
     pub(super) errors: Vec<String>,
@@ -103,6 +105,8 @@ pub(super) struct Events {
 #[derive(Default)]
 struct Log {
     seen: Revisions,
+    /// The revision of the last event or progress notification.
+    fresh_at: i64,
     received: u64,
     wrong: u64,
     is_created: bool,
@@ -117,11 +121,16 @@ impl Log {
             Response { canceled: true, .. } => {
                 bail!("the watch was cancelled: {}", response.cancel_reason)
             }
-            _ => self.is_created |= response.created,
+            Response { created: true, .. } => self.is_created = true,
+            Response { header: Some(header), .. } if response.events.is_empty() => {
+                self.fresh_at = self.fresh_at.max(header.revision);
+            }
+            _ => {}
         }
         for event in response.events {
             let revision = event.kv.map_or(0, |pair| pair.mod_revision);
-            self.wrong += u64::from(revision <= self.seen.highest || event.prev_kv.is_none());
+            self.wrong += u64::from(revision <= self.fresh_at);
+            self.fresh_at = self.fresh_at.max(revision);
             self.received += 1;
             self.seen.insert(revision);
         }
@@ -129,16 +138,20 @@ impl Log {
     }
 }
 
-/// A watch on a connection of its own, as each API server has.
+/// A watch on a connection of its own, as an API server has for each resource.
 pub(super) struct Watcher {
+    /// The resource: 0 for pods, 1 for leases.
+    pub(super) kind: usize,
     connection: Connection,
     log: Log,
+    reads: Reads,
 }
 
 impl Watcher {
     /// Watches a prefix from the revision after this one.
     pub(super) async fn open(
         endpoint: ServerAddress,
+        kind: usize,
         prefix: &str,
         revision: i64,
     ) -> Result<Watcher> {
@@ -146,20 +159,20 @@ impl Watcher {
             key: prefix.to_owned().into(),
             range_end: prefix_end(prefix),
             start_revision: revision + 1,
-            prev_kv: true,
+            progress_notify: true,
             ..Default::default()
         };
         let request_union = Some(pb::watch_request::RequestUnion::CreateRequest(create));
         let mut connection = Connection::connect(endpoint).await?;
-        connection.wire.begin(
+        let stream = connection.wire.begin(
             &framed(Method::Watch, &pb::WatchRequest { request_union }),
             0,
             Wants::Messages,
         );
-        let mut watcher =
-            Watcher { connection, log: Log { seen: Revisions::after(revision), ..Log::default() } };
+        let log = Log { seen: Revisions::after(revision), fresh_at: revision, ..Log::default() };
+        let mut watcher = Watcher { kind, connection, log, reads: Reads::new(prefix, stream) };
         let creating = poll_fn(|context| {
-            watcher.poll(context);
+            watcher.poll(context, 0, &mut Meter::default());
             if watcher.log.is_created || watcher.log.failure.is_some() {
                 Poll::Ready(())
             } else {
@@ -175,33 +188,41 @@ impl Watcher {
         }
     }
 
-    /// Takes the events that have arrived.
-    pub(super) fn poll(&mut self, context: &mut Context<'_>) {
-        let log = &mut self.log;
+    /// Takes the events that have arrived, and begins reads until `reads_due` have begun. `meter` gets
+    /// the reads that have ended.
+    pub(super) fn poll(&mut self, context: &mut Context<'_>, reads_due: u64, meter: &mut Meter) {
+        let Watcher { connection, log, reads, .. } = self;
         if log.failure.is_some() {
             return;
         }
-        let turn = self.connection.poll_turn(context, &mut |received| {
+        reads.begin(&mut connection.wire, reads_due);
+        let turn = connection.poll_turn(context, &mut |received| {
             let failure = match received {
                 Received::Message { message } => {
                     log.take(message).err().map(|error| error.to_string())
                 }
-                Received::Ended { failure, .. } => {
+                Received::Ended { token: 0, failure, .. } => {
                     failure.or(Some("the server closed the stream".to_owned()))
+                }
+                Received::Ended { token, failure, message, .. } => {
+                    reads.on_probe(token, failure.map_or(Ok(&message[..]), Err), meter);
+                    None
                 }
             };
             log.failure = log.failure.take().or(failure);
         });
+        reads.settle(&mut connection.wire, log.fresh_at, meter);
+        let turn = turn.and_then(|()| connection.poll_write(context));
         log.failure = log.failure.take().or(turn.err().map(|error| format!("{error:#}")));
     }
 
     /// Whether no further event of these updates is to be expected.
-    pub(super) fn is_done(&self, acknowledged: &Revisions) -> bool {
-        self.log.failure.is_some() || self.log.seen.highest >= acknowledged.highest
+    pub(super) fn is_done(&self, acknowledged: &[Revisions; 2]) -> bool {
+        self.log.failure.is_some() || self.log.seen.highest >= acknowledged[self.kind].highest
     }
 
-    pub(super) fn add_to(self, events: &mut Events, acknowledged: &Revisions) {
-        let (lost, undelivered) = acknowledged.missing_from(&self.log.seen);
+    pub(super) fn add_to(self, events: &mut Events, acknowledged: &[Revisions; 2]) {
+        let (lost, undelivered) = acknowledged[self.kind].missing_from(&self.log.seen);
         events.received += self.log.received;
         events.lost += lost;
         events.undelivered += undelivered;
@@ -228,19 +249,20 @@ mod tests {
             value: "v".into(),
             ..Default::default()
         };
-        let events = [(101, true), (104, false), (170, true), (170, true)].map(
-            |(revision, has_previous)| mvccpb::Event {
-                kv: Some(pair(revision)),
-                prev_kv: has_previous.then(|| pair(1)),
-                ..Default::default()
-            },
-        );
+        let events = [101, 104, 170, 170]
+            .map(|revision| mvccpb::Event { kv: Some(pair(revision)), ..Default::default() });
         let mut log = Log { seen: Revisions::after(100), ..Log::default() };
-        log.take(
-            &pb::WatchResponse { events: events.into(), ..Default::default() }.encode_to_vec(),
-        )
-        .unwrap();
-        assert_eq!((log.received, log.wrong, acknowledged.missing_from(&log.seen)), (4, 2, (1, 2)));
+        let with = |events: &[mvccpb::Event], revision| {
+            let header = Some(pb::ResponseHeader { revision, ..Default::default() });
+            pb::WatchResponse { header, events: events.into(), ..Default::default() }
+                .encode_to_vec()
+        };
+        log.take(&with(&events, 400)).unwrap();
+        assert_eq!((log.received, log.wrong, acknowledged.missing_from(&log.seen)), (4, 1, (1, 2)));
+        log.take(&with(&[], 350)).unwrap();
+        let passed = mvccpb::Event { kv: Some(pair(300)), ..Default::default() };
+        log.take(&with(&[passed], 400)).unwrap();
+        assert_eq!((log.fresh_at, log.wrong), (350, 2));
         let compacted =
             pb::WatchResponse { canceled: true, compact_revision: 9, ..Default::default() };
         assert!(

@@ -204,8 +204,8 @@ pub(super) struct Writes {
     pub(super) during_list: Meter,
     /// Bytes of the values that were sent.
     pub(super) bytes: u64,
-    /// The revisions of the successful updates, which every watcher must see.
-    pub(super) acknowledged: Revisions,
+    /// For each resource, the revisions of the successful updates, which its watchers must see.
+    pub(super) acknowledged: [Revisions; 2],
     /// From the start to the last response.
     pub(super) elapsed: Duration,
 }
@@ -232,10 +232,16 @@ impl Writer {
         for endpoint in endpoints {
             connections.push(Connection::connect(*endpoint).await?);
         }
-        let writes = Writes { acknowledged: Revisions::after(revision), ..Writes::default() };
+        let writes =
+            Writes { acknowledged: [revision; 2].map(Revisions::after), ..Writes::default() };
         let alarm = Alarm::new()?;
         let next_tick = Instant::now();
         Ok(Writer { resources, connections, alarm, next_tick, answers: Vec::new(), writes })
+    }
+
+    /// The number of updates of a resource that have been sent.
+    pub(super) fn started(&self, kind: usize) -> u64 {
+        self.resources[kind].started
     }
 
     /// Takes responses and starts the updates that are due. Returns whether the load is over.
@@ -301,7 +307,7 @@ impl Writer {
             writes.elapsed = now - clock.begin;
             match resource.finish(number, answer) {
                 Ok(revision) => {
-                    writes.acknowledged.insert(revision);
+                    writes.acknowledged[token as usize & 1].insert(revision);
                     writes.all.record_success(writes.elapsed, now - due, 0);
                     if clock.list_end.get().is_some_and(|list_end| due <= list_end) {
                         writes.during_list.record_success(writes.elapsed, now - due, 0);
