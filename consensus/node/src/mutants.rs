@@ -89,6 +89,8 @@ synod_core::thread_mutants! {
     RenewsBeforeApplying,
     /// A deposed leader refuses its waiting lease renewals only with its next input.
     DeposedKeepsRenewals,
+    /// A leader acknowledges a lease renewal after one round: as soon as a quorum has noted it.
+    RenewsInOneRound,
     /// A rolled-back member does not wait for the sync that its repair needs, and begins that only
     /// with its next input.
     RollbackForgetsDisk,

@@ -128,6 +128,10 @@ impl Leases {
             let is_noted = view.is_quorum_with(|peer| sharing.noted.get(&peer) >= Some(&id));
             let is_overdue = view.now.since(oldest.get().at) >= view.settings.request_timeout;
             if is_noted {
+                mutant!(RenewsInOneRound => {
+                    oldest.remove().batch.answer(view, true, out);
+                    continue;
+                });
                 sharing.unconfirmed.insert(id.number, oldest.remove().batch);
                 out.push(Effect::ReadBarrier(BarrierPurpose::Notice(id.number)));
             } else if is_overdue || !view.leads() {

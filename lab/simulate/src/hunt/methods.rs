@@ -74,6 +74,7 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("node", "renews-before-applying") => scenario!(leases::renewal_of_inherited_grant),
         ("store", "lease-renews-when-over") => scenario!(leases::renewal_during_revocation),
         ("node", "trusts-own-renewals") => scenario!(leases::missed_renewal),
+        ("node", "renews-in-one-round") => scenario!(leases::renewal_after_survey),
         ("pbft", "revocation-outlives-view") => scenario!(leases::revocation_of_isolated_primary),
         ("node", "refuses-unknown-peers") => scenario!(members::unknown_leader),
         ("node", "hands-over-to-stopped") => scenario!(members::rolling_stop),

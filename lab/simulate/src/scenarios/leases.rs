@@ -96,3 +96,26 @@ pub(crate) fn revocation_of_isolated_primary(seed: u64, mutant: Option<&str>) ->
     ask(&mut world, backup, RENEWAL);
     conclude(world)
 }
+
+/// A deposed leader's notice reaches a follower just after that has answered the successor's survey.
+pub(crate) fn renewal_after_survey(seed: u64, mutant: Option<&str>) -> RunResult {
+    let (mut world, [deposed, one, other]) = start(RAFT, seed, plan(RAFT, seed, mutant, &[]));
+    ask(&mut world, deposed, GRANT);
+    world.run_for(TIMEOUT * (TTL - 4));
+    world.part(deposed, one);
+    world.part(deposed, other);
+    let end = world.now() + TIMEOUT * 3;
+    while world.now() < end && world.leader().is_none_or(|leader| leader == deposed) {
+        world.run_for(MILLISECOND / 4);
+    }
+    let [successor, follower] =
+        if world.leader() == Some(one) { [one, other] } else { [other, one] };
+    world.run_for(Rng::new(seed).span(MILLISECOND, MILLISECOND * 4));
+    world.heal_links();
+    world.part(successor, deposed);
+    world.part(successor, follower);
+    ask(&mut world, deposed, RENEWAL);
+    world.run_for(MILLISECOND * 10);
+    world.heal_links();
+    conclude(world)
+}
