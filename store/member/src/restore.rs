@@ -303,7 +303,8 @@ pub(crate) fn lay_out(
     let staging = Staging::begin(&settings.data_dir, lock)?;
     let paths = staging.paths.clone();
     let disk = Arc::new(paths.disk(RealDisk::open(&paths.state)?, &paths.log)?);
-    let options = Options { cache_bytes: 0, ..Options::default() };
+    // Values are compressed while they are still in the processor's cache.
+    let options = Options { cache_bytes: 0, unsealed_bytes_max: 3 << 20, ..Options::default() };
     let files = Files::open(disk.clone(), options).map_err(unwritten)?;
     let store = load(files.clone()).inspect_err(|_| staging.abandon())?;
     let (bump, choice) = match revisions {

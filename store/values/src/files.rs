@@ -367,7 +367,7 @@ impl Files {
         let before = segment.length.swap(start + bytes.len() as u64, Relaxed);
         assert_eq!(before, start, "a segment has one writer");
 
-        if fills_cache {
+        if fills_cache && self.options.cache_bytes > 0 {
             for (offset, plain) in &plain_blocks {
                 // A slice would keep its neighbours in memory, which the cache does not count.
                 self.shared.cache.insert((segment.number, *offset), &Bytes::copy_from_slice(plain));

@@ -25,7 +25,7 @@ const PAGE_BYTES: usize = 4096;
 const INLINE_BYTES_MAX: usize = PAGE_BYTES / 4;
 
 /// A piece has about this size, unless an entry is larger.
-const PIECE_BYTES: usize = 64 << 10;
+const PIECE_BYTES: usize = 256 << 10;
 
 /// The two meta pages and the freelist come before everything else.
 const FREELIST_PAGE: u64 = 2;
@@ -118,6 +118,8 @@ impl Writer {
     /// If an entry cannot be read.
     pub fn piece(&mut self) -> io::Result<Option<Bytes>> {
         while self.plan(usize::MAX)?.is_none() {}
+        // A buffer that grew step by step would be copied each time.
+        self.pages.output.as_mut().expect("it was planned").reserve(PIECE_BYTES + PIECE_BYTES / 8);
         while !self.is_done && self.pages.filled() < PIECE_BYTES {
             if let Some(root) = self.step()? {
                 let written = Layout { root, pages: self.pages.next };
@@ -136,7 +138,7 @@ impl Writer {
             bucket.pairs.rewind();
         }
         self.bucket = 0;
-        let mut output = BytesMut::with_capacity(PIECE_BYTES * 2);
+        let mut output = BytesMut::new();
         for transaction in 0..2 {
             let meta = Meta {
                 page_bytes: PAGE_BYTES as u32,

@@ -324,14 +324,14 @@ impl Service {
         while let Some(piece) = pieces.recv().await {
             let piece = piece.map_err(|error| Status::from(Failure::Io(error.to_string())))?;
             received += piece.len() as u64;
-            sender.write(&piece).await;
+            sender.write(piece).await;
         }
         // With a matching hash, the client would take a truncated snapshot for a good backup.
         if received != bytes {
             let why = format!("synod: the snapshot ended after {received} of {bytes} bytes");
             return Err(Status::new(Code::Internal, why));
         }
-        sender.write(&vec![0; (padded - bytes) as usize]).await;
+        sender.write(vec![0; (padded - bytes) as usize].into()).await;
         sender.finish().await;
         Ok(())
     }
@@ -349,25 +349,31 @@ struct SnapshotSender {
 }
 
 impl SnapshotSender {
-    async fn write(&mut self, data: &[u8]) {
-        self.buffer.extend_from_slice(data);
-        while self.buffer.len() >= SNAPSHOT_PIECE {
-            self.send_buffered(SNAPSHOT_PIECE).await;
+    async fn write(&mut self, mut data: Bytes) {
+        while self.buffer.len() + data.len() >= SNAPSHOT_PIECE {
+            let mut blob = data.split_to(SNAPSHOT_PIECE - self.buffer.len());
+            // Only a message that spans two pieces needs a copy.
+            if !self.buffer.is_empty() {
+                self.buffer.extend_from_slice(&blob);
+                blob = self.buffer.split().freeze();
+            }
+            self.send_part(blob).await;
         }
+        self.buffer.extend_from_slice(&data);
     }
 
     async fn finish(mut self) {
-        if !self.buffer.is_empty() {
-            self.send_buffered(self.buffer.len()).await;
+        let rest = self.buffer.split().freeze();
+        if !rest.is_empty() {
+            self.send_part(rest).await;
         }
         let hash = Bytes::copy_from_slice(&self.hash.finalize_reset());
         self.send(hash, 0).await;
     }
 
-    async fn send_buffered(&mut self, length: usize) {
-        let blob = self.buffer.split_to(length).freeze();
+    async fn send_part(&mut self, blob: Bytes) {
         self.hash.update(&blob);
-        self.unsent_bytes = self.unsent_bytes.saturating_sub(length as u64);
+        self.unsent_bytes = self.unsent_bytes.saturating_sub(blob.len() as u64);
         self.send(blob, self.unsent_bytes + Sha256::output_size() as u64).await;
     }
 

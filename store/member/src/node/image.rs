@@ -31,8 +31,8 @@ const VERSIONS_AT_ONCE: usize = 10_000;
 /// Pieces of a saved snapshot that are prepared ahead of the client that reads it.
 const PIECES_MAX: usize = 2;
 
-/// Writes the snapshot to a writer.
-type Make = Box<dyn FnOnce(&mut dyn io::Write) -> io::Result<()>>;
+/// Sends the snapshot.
+type Make = Box<dyn FnOnce(&mut Pieces) -> io::Result<()>>;
 
 /// Sends a database file of etcd, which `etcdutl` and `synod` can restore.
 pub(crate) fn stream_for_etcd(store: FrozenStore, term: u64, answer: Answer<Image>) {
@@ -43,9 +43,9 @@ pub(crate) fn stream_for_etcd(store: FrozenStore, term: u64, answer: Answer<Imag
                 break bytes;
             }
         };
-        let make = move |out: &mut dyn io::Write| {
+        let make = move |out: &mut Pieces| {
             while let Some(piece) = writer.piece()? {
-                out.write_all(&piece)?;
+                out.send(piece)?;
             }
             io::Result::Ok(())
         };
@@ -58,7 +58,7 @@ pub(crate) fn stream<F: Frozen>(state: F, answer: Answer<Image>) {
     send(answer, move || {
         let mut counter = Counter { bytes: 0 };
         state.clone().write_to(&mut counter)?;
-        Ok((counter.bytes, Box::new(|out: &mut dyn io::Write| state.write_to(out))))
+        Ok((counter.bytes, Box::new(|out: &mut Pieces| state.write_to(out))))
     });
 }
 
@@ -112,6 +112,13 @@ struct Pieces {
     buffer: BytesMut,
 }
 
+impl Pieces {
+    fn send(&self, piece: Bytes) -> io::Result<()> {
+        std::thread::sleep(PIECE_PAUSE);
+        self.sender.blocking_send(Ok(piece)).map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+}
+
 impl io::Write for Pieces {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.buffer.extend_from_slice(bytes);
@@ -125,7 +132,6 @@ impl io::Write for Pieces {
             return Ok(());
         }
         let piece = self.buffer.split().freeze();
-        std::thread::sleep(PIECE_PAUSE);
-        self.sender.blocking_send(Ok(piece)).map_err(|_| io::ErrorKind::BrokenPipe.into())
+        self.send(piece)
     }
 }
