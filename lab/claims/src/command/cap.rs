@@ -104,16 +104,13 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
         plan.push((chosen[0], chosen[0].readings[0], networks));
     }
     options.common.announce(&CLAIM);
-    let mut rows = Vec::new();
-    for (done, (it, reading, networks)) in plan.iter().enumerate() {
-        progress::step(done, plan.len(), it.name);
+    let rows = super::parallel::map(&plan, "rows", |(it, reading, networks)| {
         let name = networks.row_name(it.name);
         let (seed, nodes) = (options.common.seed, options.members);
         let trial =
             Trial { name: &name, seed, nodes, set: it.set, reading: *reading, networks: *networks };
-        rows.push(cap::run(it.simulator, &trial)?);
-    }
-    progress::step(plan.len(), plan.len(), "rows");
+        Ok(cap::run(it.simulator, &trial)?)
+    })?;
     Ok(sheet(options, &rows))
 }
 

@@ -6,6 +6,7 @@ pub(crate) mod cap;
 mod flags;
 mod flp;
 pub(crate) mod nines;
+mod parallel;
 mod programs;
 mod reads;
 pub(crate) mod sheet;

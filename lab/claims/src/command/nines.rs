@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
-use synod_chart::{Axis, Chart, Color, page, progress};
+use synod_chart::{Axis, Chart, Color, page};
 use synod_check::formats::Reader;
 use synod_sim::swarm::Detection;
 use synod_store_sim::protocols::RAFT;
@@ -101,13 +101,13 @@ fn years(options: &Options) -> anyhow::Result<Sheet> {
     })?;
     let rates = rates(options)?;
     options.common.announce(&SIMULATED);
-    let (mut lived, mut timed_out): (Vec<LongRunResult>, Vec<LongRunResult>) = Default::default();
-    for seed in seed..last {
-        progress::step(lived.len(), count as usize, "years");
-        lived.push(year::live(RAFT, seed, members, &rates, Detection::Adaptive)?);
-        timed_out.push(year::live(RAFT, seed, members, &rates, Detection::Off)?);
-    }
-    progress::step(lived.len(), count as usize, "years");
+    let runs = [Detection::Adaptive, Detection::Off]
+        .map(|detection| (seed..last).map(move |seed| (seed, detection)));
+    let runs: Vec<_> = runs.into_iter().flatten().collect();
+    let mut lived = super::parallel::map(&runs, "years", |(seed, detection)| {
+        Ok(year::live(RAFT, *seed, members, &rates, *detection)?)
+    })?;
+    let timed_out = lived.split_off(count as usize);
     let (up, success) = (year::up(&lived, seed), year::success(&lived, seed));
     // A year ends at its violation, and the rest of it would count as uptime.
     let mut all_years = lived.iter().zip(seed..).chain(timed_out.iter().zip(seed..));

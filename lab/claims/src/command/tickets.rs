@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
-use synod_chart::{Axis, Chart, Color, page, progress};
+use synod_chart::{Axis, Chart, Color, page};
 use synod_store_sim::protocols::{PAXOS, RAFT};
 
 use super::flags::Common;
@@ -113,10 +113,7 @@ pub(super) fn run(options: &Options) -> anyhow::Result<Sheet> {
         names()
     );
     options.common.announce(&CLAIM);
-    let mut all = Vec::new();
-    for way in ways {
-        all.push(attempt(options, way)?);
-    }
+    let all = super::parallel::map(&ways, "ways of selling", |way| attempt(options, *way))?;
     Ok(sheet(options, &all))
 }
 
@@ -136,7 +133,6 @@ fn attempt(options: &Options, way: Way) -> anyhow::Result<Tried> {
         broken: None,
         violation: None,
     };
-    progress::step(0, houses as usize, &format!("{}: large show", way.name()));
     let lasts = Duration::from_millis(100) * u32::try_from(options.seats)?.max(40);
     let weather = Weather::Quiet;
     let large = sell(&Show {
@@ -162,14 +158,10 @@ fn attempt(options: &Options, way: Way) -> anyhow::Result<Tried> {
         if is_over {
             tried.broken = Some(sold);
         }
-        if is_over || tried.houses.is_multiple_of(10) {
-            progress::step(tried.houses as usize, houses as usize, way.name());
-        }
         if is_over || tried.violation.is_some() {
             break;
         }
     }
-    progress::step(houses as usize, houses as usize, way.name());
     Ok(tried)
 }
 
