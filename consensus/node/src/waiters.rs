@@ -62,6 +62,8 @@ struct Request<R> {
     sent_at: Option<Time>,
     /// Whether a retry is scheduled.
     is_parked: bool,
+    /// Whether the first attempt went without the read barrier, which a second attempt needs.
+    lacks_barrier: bool,
 }
 
 /// The end of a wait of the node itself. Most arise while the replica is at work, so the node
@@ -158,7 +160,7 @@ impl<C: Callers> Waiters<C> {
         self.deadlines.push_back((now + self.timeout, WaitId::Request(self.last_request)));
         self.requests.insert(
             self.last_request,
-            Request { request, requester, sent_at: None, is_parked: false },
+            Request { request, requester, sent_at: None, is_parked: false, lacks_barrier: false },
         );
         self.last_request
     }
@@ -236,6 +238,12 @@ impl<C: Callers> Waiters<C> {
             }
             (_, Err(failure)) => self.completions.push(Completion::Barrier(purpose, Err(failure))),
         }
+    }
+
+    /// Records whether a request lacks its read barrier, and returns whether it did so before.
+    pub(crate) fn set_lacks_barrier(&mut self, number: u64, lacks: bool) -> bool {
+        let request = self.requests.get_mut(&number);
+        request.is_some_and(|request| std::mem::replace(&mut request.lacks_barrier, lacks))
     }
 
     /// Passes the coordinator's response to the requester. Does nothing if the wait has ended.

@@ -30,13 +30,29 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             self.respond(origin, refusal);
             return;
         }
-        let renewal = self.with_timers(|timers| timers.renew(lease, now)).flatten();
-        match renewal {
-            Some(renewal) => self.drive(now, |parts, view, out| {
-                parts.leases.on_renewed(view, RenewalRequest { origin, lease }, renewal, out);
-            }),
-            None => self.respond(origin, MemberReply::NoLease),
+        if !self.try_to_renew(now, origin, lease) {
+            self.respond(origin, MemberReply::NoLease);
         }
+    }
+
+    /// Begins a renewal without a read barrier, if this member leads and has the lease. A quorum
+    /// then confirms its leadership before the reply. Returns whether it has begun.
+    pub(super) fn renew_as_leader(&mut self, now: Time, origin: Origin, lease: i64) -> bool {
+        self.leads()
+            && !self.parts.liveness.is_isolated()
+            && !self.replica.protocol().may_lose_decisions()
+            && self.check_lease_request(now, lease).is_ok()
+            && self.try_to_renew(now, origin, lease)
+    }
+
+    /// Returns false if this member has no running timer for the lease.
+    fn try_to_renew(&mut self, now: Time, origin: Origin, lease: i64) -> bool {
+        let renewal = self.with_timers(|timers| timers.renew(lease, now)).flatten();
+        let Some(renewal) = renewal else { return false };
+        self.drive(now, |parts, view, out| {
+            parts.leases.on_renewed(view, RenewalRequest { origin, lease }, renewal, out);
+        });
+        true
     }
 
     /// Handles a request for the remaining time of a lease.

@@ -25,11 +25,17 @@ impl<M: Application, H: Host<M>> Node<M, H> {
                 let reply = self.join_or_scale(now, request);
                 self.outside.host.answered(requester, Ok(reply));
             }
-            MemberRequest::Renew(_) | MemberRequest::TimeLeft(_) => {
-                // The request is sent only after a read barrier. Otherwise it could go to a leader
-                // that was deposed without knowing it, and whose successor lets the lease expire.
+            MemberRequest::Renew(lease) => {
                 let number = self.outside.waiters.add_request(now, request, requester);
-                self.readers.push(Reader::Own(BarrierPurpose::Request(number)));
+                if self.renew_as_leader(now, Origin::Here(number), lease) {
+                    self.outside.waiters.set_lacks_barrier(number, true);
+                } else {
+                    self.route_after_barrier(number);
+                }
+            }
+            MemberRequest::TimeLeft(_) => {
+                let number = self.outside.waiters.add_request(now, request, requester);
+                self.route_after_barrier(number);
             }
             MemberRequest::Change(_) => {
                 let number = self.outside.waiters.add_request(now, request, requester);
@@ -54,6 +60,12 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             _ => return MemberReply::NotLeader,
         };
         outcome.map_or_else(MemberReply::Declined, |()| MemberReply::Changed)
+    }
+
+    /// Without a read barrier, a request about a lease could go to a leader that was deposed without
+    /// knowing it. That leader may lack the lease, or its successor may let the lease expire.
+    fn route_after_barrier(&mut self, number: u64) {
+        self.readers.push(Reader::Own(BarrierPurpose::Request(number)));
     }
 
     /// Sends the request with this number to the member that handles it.
@@ -171,7 +183,13 @@ impl<M: Application, H: Host<M>> Node<M, H> {
                     self.replica.read(ReadId(number));
                 }
             }
-            WaitId::Request(number) => self.route(now, number),
+            WaitId::Request(number) => {
+                if self.outside.waiters.set_lacks_barrier(number, false) {
+                    self.route_after_barrier(number);
+                } else {
+                    self.route(now, number);
+                }
+            }
         }
     }
 

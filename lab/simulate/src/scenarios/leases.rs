@@ -1,6 +1,7 @@
 //! Scenarios of lease renewals that race with an expiry or a failover.
 
 use synod_core::{NodeId, Rng};
+use synod_sim::swarm::Detection;
 use synod_store_sim::protocols::{PBFT, RAFT, World};
 use synod_store_sim::store::{Ask, Ended};
 
@@ -99,7 +100,10 @@ pub(crate) fn revocation_of_isolated_primary(seed: u64, mutant: Option<&str>) ->
 
 /// A deposed leader's notice reaches a follower just after that has answered the successor's survey.
 pub(crate) fn renewal_after_survey(seed: u64, mutant: Option<&str>) -> RunResult {
-    let (mut world, [deposed, one, other]) = start(RAFT, seed, plan(RAFT, seed, mutant, &[]));
+    let mut plan = plan(RAFT, seed, mutant, &[]);
+    // The followers then elect a successor before the leader gives up.
+    plan.detection = Detection::Fixed;
+    let (mut world, [deposed, one, other]) = start(RAFT, seed, plan);
     ask(&mut world, deposed, GRANT);
     world.run_for(TIMEOUT * (TTL - 4));
     world.part(deposed, one);
@@ -111,9 +115,9 @@ pub(crate) fn renewal_after_survey(seed: u64, mutant: Option<&str>) -> RunResult
     let [successor, follower] =
         if world.leader() == Some(one) { [one, other] } else { [other, one] };
     world.run_for(Rng::new(seed).span(MILLISECOND, MILLISECOND * 4));
-    world.heal_links();
-    world.part(successor, deposed);
     world.part(successor, follower);
+    world.heal_one_way(deposed, follower);
+    world.heal_one_way(follower, deposed);
     ask(&mut world, deposed, RENEWAL);
     world.run_for(MILLISECOND * 10);
     world.heal_links();
