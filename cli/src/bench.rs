@@ -2,11 +2,15 @@
 
 use std::process::ExitCode;
 
+use synod_ctl::Format;
 use synod_ctl::target::{Target, address};
 use synod_load::{CommitCost, Options, Protocol, Setting};
 use synod_member::protocol::{PROTOCOLS, Row};
 
-pub(crate) fn run(target: &Target, options: &Options) -> ExitCode {
+pub(crate) fn run(target: &Target, mut options: Options) -> ExitCode {
+    if target.write_out == Format::Json {
+        options.prefer_json();
+    }
     if let Some(warning) = synod_server::BUILD_WARNING {
         eprintln!("Note: {warning}.");
     }
@@ -20,7 +24,7 @@ pub(crate) fn run(target: &Target, options: &Options) -> ExitCode {
         protocols: PROTOCOLS.iter().map(|served| describe(&served.row)).collect(),
         commit_cost,
     };
-    synod_load::run(&setting, options)
+    synod_load::run(&setting, &options)
 }
 
 fn describe(row: &Row) -> Protocol {

@@ -212,7 +212,7 @@ fn main() -> ExitCode {
         Command::Demo(options) => demo::run(&cli.target, &options, DEMO_CHECKER),
         Command::Keygen(options) => keygen::run(&options),
         #[cfg(feature = "lab")]
-        Command::Bench(options) => bench::run(&cli.target, &options),
+        Command::Bench(options) => bench::run(&cli.target, options),
         Command::Proxy(options) => proxy::run(&cli.target, &options),
         Command::Scale(options) => scale::run(&options),
         Command::Witness(options) => witness::run(&options),

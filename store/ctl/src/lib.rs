@@ -82,6 +82,7 @@ use self::connection::Connection;
 use self::key_call::Caller;
 pub use self::maintenance::version;
 use self::route::{MemberChoice, Route};
+pub use self::style::Format;
 use self::style::Style;
 use self::target::Target;
 use self::usage::{etcdctl_status, with_status};

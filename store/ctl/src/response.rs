@@ -8,6 +8,7 @@ use prost::Message;
 use prost_reflect::{DynamicMessage, ReflectMessage, SerializeOptions, Value as Field};
 use serde_json::{Value, json};
 use synod_api::Method;
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory};
 
 use super::etcdctl_json;
 use super::style::{Format, Style};
@@ -317,21 +318,16 @@ fn push_letter(text: &mut String, letter: char) {
         '\x0b' => text.push_str("\\v"),
         '\x0c' => text.push_str("\\f"),
         _ if letter.is_ascii_control() => push_escaped(text, letter as u8),
-        _ if letter.is_control() || is_invisible(letter) => {
-            _ = write!(text, "\\u{:04x}", letter as u32);
-        }
-        _ => text.push(letter),
+        _ if is_printable(letter) => text.push(letter),
+        '\u{10000}'.. => _ = write!(text, "\\U{:08x}", letter as u32),
+        _ => _ = write!(text, "\\u{:04x}", letter as u32),
     }
 }
 
-/// The spaces and formatting characters that Go does not count as printable.
-fn is_invisible(letter: char) -> bool {
-    let is_unusual_space = letter.is_whitespace() && letter != ' ';
-    let is_formatting = matches!(
-        letter,
-        '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}'
-    );
-    is_unusual_space || is_formatting
+/// As Go's `strconv.IsPrint`, for a character that is not ASCII.
+fn is_printable(letter: char) -> bool {
+    use GeneralCategoryGroup::{Other, Separator};
+    !matches!(letter.general_category_group(), Other | Separator)
 }
 
 /// Bytes as `--hex` prints them.
@@ -358,6 +354,14 @@ mod tests {
     use synod_api::mvccpb::KeyValue;
 
     use super::*;
+
+    /// Unassigned, private and invisible characters are escaped, as by etcdctl. Accents are not.
+    #[test]
+    fn only_printable_characters_are_quoted_as_they_are() {
+        let text = "'é\u{301}語😀\u{85}\u{a0}\u{378}\u{600}\u{e000}\u{f0000}";
+        let escapes = r"\u0085\u00a0\u0378\u0600\ue000\U000f0000";
+        assert_eq!(quoted(text.as_bytes()), format!("\"'é\u{301}語😀{escapes}\""));
+    }
 
     /// Fields are named and quoted as etcdctl does it.
     #[test]

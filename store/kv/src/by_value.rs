@@ -79,7 +79,14 @@ mod tests {
         let mut append = |main| {
             let mut value = vec![0; 32 * rng.below(5) as usize];
             value.extend((0..rng.below(3)).map(|_| rng.below(2) as u8));
-            let pair = KeyValue { key: b"k", value: &value, modified: main, ..KeyValue::default() };
+            let pair = KeyValue {
+                key: b"k",
+                value: &value,
+                create: main,
+                modified: main,
+                version: 1,
+                ..KeyValue::default()
+            };
             (arena.append(Rev { main, sub: 0 }, false, &pair).0, value.clone())
         };
         let written: Vec<_> = (2..300).map(&mut append).collect();

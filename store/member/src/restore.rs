@@ -44,12 +44,12 @@ const SUM_BYTES: usize = 4;
 #[derive(Debug, thiserror::Error)]
 pub enum ImageError {
     /// Access failed.
-    #[error("cannot read {path}: {source}")]
+    #[error("cannot read {path}: {cause}")]
     Io {
         /// Which file.
         path: PathBuf,
-        /// The system's error.
-        source: io::Error,
+        /// The system's error. It is no `source`, or an error's chain would print it twice.
+        cause: io::Error,
     },
     /// The file is incomplete, or not a snapshot.
     #[error("{path}: {what}")]
@@ -60,7 +60,7 @@ pub enum ImageError {
         what: String,
     },
     /// The file is an etcd database, and damaged.
-    #[error("{0}")]
+    #[error(transparent)]
     Etcd(#[from] Error),
 }
 
@@ -83,7 +83,7 @@ impl Image {
     /// # Errors
     /// If it cannot be read, is damaged, or is not a snapshot.
     pub fn open(path: &Path, hash: Hash) -> Result<Image, ImageError> {
-        let io = |source| ImageError::Io { path: path.to_owned(), source };
+        let io = |cause| ImageError::Io { path: path.to_owned(), cause };
         let file = File::open(path).map_err(io)?;
         let mut first = [0; SECTOR_BYTES as usize];
         let read = file.read_at(&mut first, 0).map_err(io)?;
@@ -136,7 +136,7 @@ impl Image {
 
 /// Opens a file in the raw format.
 fn open_own(path: &Path, file: File, hash: Hash) -> Result<SnapshotRef, ImageError> {
-    let io = |source| ImageError::Io { path: path.to_owned(), source };
+    let io = |cause| ImageError::Io { path: path.to_owned(), cause };
     let wrong = |what: &str| ImageError::Wrong { path: path.to_owned(), what: what.to_owned() };
     let length = file.metadata().map_err(io)?.len();
     if length <= HASH_BYTES || length % SECTOR_BYTES != HASH_BYTES {

@@ -61,6 +61,10 @@ impl Stored {
         (self.segment.number, self.offset)
     }
 
+    fn extent(&self) -> (u64, u64) {
+        (self.offset, self.bytes.into())
+    }
+
     fn unpack(&self, stored: &[u8]) -> Option<Bytes> {
         let Segment { number, dictionary, shared, .. } = &*self.segment;
         shared.blocks_read.fetch_add(1, Relaxed);
@@ -157,7 +161,7 @@ impl Reader {
     fn load_from_page_cache(&mut self, stored: &Stored) -> Option<Bytes> {
         self.budget = self.budget.checked_sub(stored.plain_bytes as usize)?;
         let read = |offset, bytes: &mut [u8]| stored.segment.file.read_cached_at(offset, bytes);
-        let plain = match self.window.block(stored, read) {
+        let plain = match self.window.block(&stored.segment, stored.extent(), read) {
             Some(bytes) => stored.unpack(bytes)?,
             None => {
                 let mut bytes = vec![0; stored.bytes as usize];
@@ -200,7 +204,8 @@ impl Reader {
         }
         let read = |offset, bytes: &mut [u8]| stored.segment.file.read_at(offset, bytes).is_ok();
         // `load` also reports the damage of a block that was read ahead.
-        let plain = match self.window.block(stored, read).and_then(|bytes| stored.unpack(bytes)) {
+        let ahead = self.window.block(&stored.segment, stored.extent(), read);
+        let plain = match ahead.and_then(|bytes| stored.unpack(bytes)) {
             Some(plain) => plain,
             None => stored.load()?,
         };

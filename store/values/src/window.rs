@@ -1,7 +1,7 @@
 //! Reads ahead in a segment while a reader asks for blocks in their order on disk, as snapshots,
 //! sorts and watches of old revisions do. One system call then serves hundreds of values.
 
-use crate::reader::Stored;
+use crate::segment::Segment;
 
 /// The longest read. Reads double until they reach it, so a few neighbours waste little.
 const BYTES_MAX: u64 = 128 << 10;
@@ -21,24 +21,24 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// Returns the stored form of a block, unchecked. `None` if the caller must read it alone:
+    /// Returns the block at `start`, unchecked. `None` if the caller must read it alone:
     /// because it does not follow the last one, or because `read` has failed, which may be the
     /// fault of a neighbour.
     pub(crate) fn block(
         &mut self,
-        stored: &Stored,
+        segment: &Segment,
+        (start, length): (u64, u64),
         read: impl FnOnce(u64, &mut [u8]) -> bool,
     ) -> Option<&[u8]> {
-        let (start, length) = (stored.offset, u64::from(stored.bytes));
-        let is_same_file = self.segment == stored.segment.number;
+        let is_same_file = self.segment == segment.number;
         let follows =
             is_same_file && (self.position..=self.position + GAP_BYTES_MAX).contains(&start);
-        self.segment = stored.segment.number;
+        self.segment = segment.number;
         self.position = start + length;
         let held = self.offset..=self.offset + self.bytes.len() as u64;
         if !(is_same_file && held.contains(&start) && held.contains(&self.position)) {
             let wanted = (2 * length.max(self.bytes.len() as u64)).min(BYTES_MAX);
-            let wanted = wanted.min(stored.segment.length().saturating_sub(start));
+            let wanted = wanted.min(segment.length().saturating_sub(start));
             let is_worthwhile = follows && wanted > length;
             self.offset = start;
             self.bytes.resize(if is_worthwhile { wanted as usize } else { 0 }, 0);

@@ -59,7 +59,7 @@ pub(super) struct Options {
     scattered: bool,
     /// Print JSON instead of text
     #[arg(long)]
-    json: bool,
+    pub(super) json: bool,
     /// Start this many members instead of using --endpoints, and measure their CPU time, memory,
     /// disk and restart
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=9), help_heading = OWN)]

@@ -36,7 +36,7 @@ pub(super) struct Options {
     #[arg(value_enum, default_value = "put")]
     kind: Word,
     #[command(flatten)]
-    common: Common,
+    pub(super) common: Common,
     /// Maximum number of requests in flight per connection
     #[arg(long, default_value_t = 50)]
     streams: usize,

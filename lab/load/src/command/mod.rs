@@ -23,6 +23,18 @@ pub struct Options {
     what: What,
 }
 
+impl Options {
+    /// Has the effect of `--json`, for the commands that print a report.
+    pub fn prefer_json(&mut self) {
+        match &mut self.what {
+            What::Load(load) => load.common.json = true,
+            What::Watch(watch) => watch.common.json = true,
+            What::Kube(kube) => kube.json = true,
+            What::Compare(_) | What::Family(_) | What::Stores(_) => {}
+        }
+    }
+}
+
 #[derive(Subcommand)]
 enum What {
     /// Measure puts, reads, transactions, ranges or leases, at full speed or at a fixed rate

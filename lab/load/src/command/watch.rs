@@ -15,7 +15,7 @@ use crate::watch::{self, Puts, WatchPlan};
 #[derive(Args)]
 pub(super) struct Options {
     #[command(flatten)]
-    common: Common,
+    pub(super) common: Common,
     /// Number of watchers, each with its own stream
     #[arg(long, default_value_t = 1000)]
     watchers: usize,

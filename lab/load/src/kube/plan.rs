@@ -62,7 +62,7 @@ impl Plan {
         );
         ensure!(
             (0.1..=1e6).contains(&pod_rate),
-            "a rate of {pod_rate} per second is not between 0.1 and 1,000,000"
+            "{pod_rate} updates of pods a second: expected 0.1 to 1000000"
         );
         ensure!(watchers <= 100, "{watchers} watchers: expected 0 to 100");
         ensure!(!self.duration.is_zero(), "the duration must be greater than 0");

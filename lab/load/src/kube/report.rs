@@ -123,7 +123,7 @@ impl Report {
         }
         latencies(&mut out, "latency", &writes.all);
         latencies(&mut out, "during lists", &writes.during_list);
-        latencies(&mut out, "cached reads", reads);
+        latencies(&mut out, "reads through the watch caches", reads);
         let median =
             self.list_time().map(|time| format!(", median {}", short(time))).unwrap_or_default();
         let unfinished = unfinished_list
@@ -159,7 +159,7 @@ impl Report {
             if let Some((time, memory)) = costs.restart {
                 let _ = writeln!(
                     out,
-                    "  restart after kill -9: {}, then {}",
+                    "  restart after kill -9: {}, then {} of memory",
                     short(time),
                     mebibytes(&[memory])
                 );
