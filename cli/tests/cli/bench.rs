@@ -316,7 +316,7 @@ fn invalid_flags() {
         ("load --deadline=0.00001", "expected 0.001 to 86400"),
         ("load --compact-every=0.001", "at least 0.01"),
         ("kube --members=1 --pods=0", "expected 1 to 100000000"),
-        ("kube --members=1 --pod-rate=nan", "not between 0.1 and 1,000,000"),
+        ("kube --members=1 --pod-rate=nan", "updates of pods a second: expected 0.1"),
         ("kube --members=1 --period=0", "at least 0.1"),
         ("kube --etcd=etcd", "--members"),
         ("compare", "--etcd"),

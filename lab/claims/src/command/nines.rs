@@ -101,13 +101,14 @@ fn years(options: &Options) -> anyhow::Result<Sheet> {
     })?;
     let rates = rates(options)?;
     options.common.announce(&SIMULATED);
-    let runs = [Detection::Adaptive, Detection::Off]
-        .map(|detection| (seed..last).map(move |seed| (seed, detection)));
-    let runs: Vec<_> = runs.into_iter().flatten().collect();
-    let mut lived = super::parallel::map(&runs, "years", |(seed, detection)| {
-        Ok(year::live(RAFT, *seed, members, &rates, *detection)?)
+    let seeds: Vec<u64> = (seed..last).collect();
+    let years = super::parallel::map(&seeds, "years", |seed| {
+        let live = |detection| year::live(RAFT, *seed, members, &rates, detection);
+        let (detected, timed_out) =
+            rayon::join(|| live(Detection::Adaptive), || live(Detection::Off));
+        Ok((detected?, timed_out?))
     })?;
-    let timed_out = lived.split_off(count as usize);
+    let (lived, timed_out): (Vec<LongRunResult>, Vec<LongRunResult>) = years.into_iter().unzip();
     let (up, success) = (year::up(&lived, seed), year::success(&lived, seed));
     // A year ends at its violation, and the rest of it would count as uptime.
     let mut all_years = lived.iter().zip(seed..).chain(timed_out.iter().zip(seed..));

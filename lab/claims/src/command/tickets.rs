@@ -40,7 +40,7 @@ pub struct Options {
 
     /// Number of small shows, which are short sales with their own seeds and faults; incorrect ways
     /// run up to 1000 and stop at the first seat sold twice
-    #[arg(long, default_value_t = 150)]
+    #[arg(long, default_value_t = 50)]
     seeds: u64,
 }
 
