@@ -4,6 +4,8 @@
 //! clients, publish the member's name. Shutdown: transfer leadership, end streams, wait for
 //! requests in flight up to a limit, sync the log. A failure stops only this member, even if the
 //! process runs several.
+//!
+//! (tidy: long because the steps of a start and of a stop are read in their order.)
 
 use std::cell::Cell;
 use std::sync::Arc;

@@ -2,6 +2,8 @@
 //!
 //! Up to f members may lie, so a result needs f + 1 equal answers. `vote` counts them: a `Poll` for
 //! each request, and a `Tally` for each watch.
+//!
+//! (tidy: long because requests, watches and connections change together, under one lock.)
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};

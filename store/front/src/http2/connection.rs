@@ -9,6 +9,8 @@
 //!
 //! Most unary gRPC calls take the *fast path*, which collects their one message before they start.
 //! Other requests take the *general path*, whose handler reads the body while it arrives.
+//!
+//! (tidy: long because the rules for all kinds of frames change one state machine.)
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

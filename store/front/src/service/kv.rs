@@ -9,6 +9,8 @@
 //!   writes do not change.
 //! - A write that may return many pairs reserves memory for them before it is proposed. Once it is
 //!   in the log, it is too late to refuse it.
+//!
+//! (tidy: long because reads, writes and transactions share their checks and reservations.)
 
 use std::sync::Arc;
 use std::time::Duration;

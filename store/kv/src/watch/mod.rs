@@ -29,6 +29,8 @@
 //! | `spans`, `ranges` | finding the groups that watch a key |
 //! | `hold` | watchers that wait for a large deletion |
 //! | `cancel`, `owners` | snapshots, rollbacks and revoked permissions |
+//!
+//! (tidy: long because creating, publishing and cancelling all keep the groups consistent.)
 
 mod cancel;
 mod catch_up;
