@@ -24,6 +24,7 @@ jobs:
       PARTS: ${{ inputs.parts || 'gate long benchmarks' }}
       SYNOD_ETCD: ${{ vars.SYNOD_ETCD }}
       SYNOD_NATS: ${{ vars.SYNOD_NATS }}
+      SYNOD_CHECKERS: ${{ vars.SYNOD_CHECKERS }}
     steps:
       - uses: actions/checkout@v7
         with:

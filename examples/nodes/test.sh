@@ -46,7 +46,7 @@ case $mode in
     run 0 pn-counter counter all
     run 0 unique-ids unique_ids all
     run 0 lin-kv paxos all --recovery-time=10
-    run 0 lin-kv raft all,power "${raft[@]}"
+    run 0 lin-kv raft all,power "${raft[@]}" --jobs=4
     run 0 lin-kv lease all
     run 0 kafka kafka all
     run 0 txn-list-append transactions all

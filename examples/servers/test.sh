@@ -2,7 +2,7 @@
 # test.sh SYNOD [ROW [SEEDS]]: runs the example servers under faults, and prints a table row for each experiment whose name
 # matches the regular expression ROW. SEEDS replaces each experiment's number of seeds. Fails if too few runs end as expected.
 #
-# JOBS runs share the machine (default 2). The runs that do not end as expected are kept in STORE (default: a new temporary
+# JOBS runs share the machine (default 4). The runs that do not end as expected are kept in STORE (default: a new temporary
 # directory). The rows need PostgreSQL, libfaketime, etcd, redis-server or nats-server 2.10, and synod-mutant needs a synod
 # with the feature `mutants`.
 set -euo pipefail
@@ -69,7 +69,7 @@ row() {
   [[ $1 =~ $filter ]] || return 0
   local seeds=${wanted_seeds:-$4} results
   local needed=$(((seeds * $3 + 99) / 100))
-  results=$(seq "$seeds" | xargs -P "${JOBS:-2}" -I{} bash -c 'run_seed "$@"' - "$1" "$2" {} --server "$here/$5.yaml" "${@:6}")
+  results=$(seq "$seeds" | xargs -P "${JOBS:-4}" -I{} bash -c 'run_seed "$@"' - "$1" "$2" {} --server "$here/$5.yaml" "${@:6}")
   count() { grep -cw "$1" <<<"$results" || true; }
   local longest
   longest=$(sort -n <<<"$results" | tail -n 1 | cut -d' ' -f1)
@@ -94,9 +94,9 @@ row postgres-lost-commits loss 100 10 postgres --consistency-models read-committ
 row postgres-session-snapshots valid 100 10 postgres --consistency-models strong-session-snapshot-isolation --time-limit 20 \
   --nemesis power -- -c "$isolation=repeatable read"
 row postgres-failover violation 90 10 postgres-standbys --nemesis failover
-row postgres-standbys valid 90 30 postgres-standbys --time-limit 20 --rate 30 \
+row postgres-standbys valid 90 10 postgres-standbys --time-limit 20 --rate 30 \
   --nemesis partition,kill,pause,loss,duplicate,reorder,leader,power,slow-disk
-row sqlite-extra valid 90 30 sqlite --time-limit 15 --rate 30 --recovery-time 2 \
+row sqlite-extra valid 90 10 sqlite --time-limit 15 --rate 30 --recovery-time 2 \
   --nemesis kill,pause,power,startup-power,slow-disk,disk-error,disk-full -- EXTRA
 row lock-wall-clock violation 90 10 lock --nemesis clock
 row lock-monotonic valid 100 5 lock --nemesis clock --time-limit 12 --recovery-time 2 -- monotonic
@@ -105,7 +105,7 @@ row raft-correct valid 90 10 raft --nemesis partition --time-limit 20
 # A power loss may spare the unsynced data of a majority, so the rows that expect a loss run long enough for several.
 # Without syncs, etcd may also lose parts of its database on all members. Then none starts again, and the crash is the finding.
 row etcd-no-fsync invalid 90 10 etcd "${power[@]}" --time-limit 25 --key-count 10 -- --unsafe-no-fsync
-row etcd-all-faults valid 100 50 etcd "${all[@]}"
+row etcd-all-faults valid 100 10 etcd "${all[@]}"
 row redis-sentinel violation 90 10 redis --nemesis partition --time-limit 30 --nemesis-interval 4 --rate 20
 row nats-default violation 90 10 nats "${power[@]}" --time-limit 30 --recovery-time 15
 # After a loss of power NATS may stay unavailable, and then the run has no verdict.

@@ -1,4 +1,4 @@
-"""The tables and charts of the manual and the README, from the JSON of bench/measure, synod-failover and bench/build-times."""
+"""The tables and charts of the manual and the README, from the JSON that the benchmarks write."""
 
 import math
 from dataclasses import dataclass
@@ -11,6 +11,7 @@ from .records import Records, Table
 
 MIB = 1024 * 1024
 STORES = ("Synod", "etcd")
+PEER_CHECKERS = ("Porcupine", "AWDIT")
 
 
 @dataclass(frozen=True)
@@ -35,6 +36,7 @@ WRITTEN = Metric("bytes written per byte", "written_per_byte")
 RESTART = Metric("restart, s", "restart_us", 1e6)
 UNSENT = Metric("writes that were due but never sent", "dropped")
 FAILED = Metric("writes that were sent and failed", "failed")
+QUIET_GET = Metric("a GET of a quiet resource, ms", "median_ms")
 LOST = Metric("lost watch events", "events_lost")
 
 # The columns of a table: the title, the load of bench/measure, and the store.
@@ -156,6 +158,10 @@ class Figures:
         rows.append(["runs", *(str(len(self.runs(load, store))) for store in STORES), "", "", ""])
         return rows
 
+    def operation_ratios(self) -> str:
+        ratios = [row[3] for load in ("operations-100000", "operations-1000000") for row in self.operations_table(load)[1:-1]]
+        return figure([float(share) for share in ratios if share != "-"])
+
     def failover_table(self) -> Table:
         rows = [["the leader", "store", "median trial, ms", "worst trial, ms", "failed requests", "runs"]]
         for fault, title in FAULTS.items():
@@ -183,6 +189,7 @@ class Figures:
             f"5,000 Kubernetes nodes: {CPU.title}": measured("kube", CPU),
             f"5,000 Kubernetes nodes: {MEMORY.title}": measured("kube", MEMORY),
             f"5,000 Kubernetes nodes: {WRITTEN.title}": measured("kube", WRITTEN),
+            f"Kubernetes 1.38: {QUIET_GET.title}": measured("quiet-get", QUIET_GET),
             f"2 GB: {MEMORY.title}": measured("2gb", MEMORY),
             f"2 GB: {RESTART.title}": measured("2gb", RESTART),
             "the leader is killed: a client's wait, ms": waits("kill"),
@@ -201,6 +208,12 @@ class Figures:
         runs = self.records.get(part, [])
         return figure([math.ceil(run.data[step] / 60) for run in runs if step in run.data])
 
+    def checker_ratios(self) -> str:
+        """Over all histories on which both checkers reach a verdict."""
+        runs = self.records.get("bench-checker-peers", [])
+        porcupine, awdit = ([share for run in runs for share in run.data.get("ratios", {}).get(peer, [])] for peer in PEER_CHECKERS)
+        return f"{figure(porcupine)} of Porcupine's CPU time, and {figure(awdit)} of AWDIT's"
+
     def tables(self) -> dict[str, Table]:
         """The generated tables, by the name in their markers."""
         return {
@@ -216,16 +229,19 @@ class Figures:
         }
 
     def phrases(self) -> dict[str, str]:
-        """The generated figures within sentences of the README, by the name in their markers."""
+        """The generated figures within sentences, by the name in their markers."""
         return {
             "build-minutes": self.build_minutes("first-build", "first"),
             "test-minutes": self.build_minutes("first-build", "test"),
+            "quiet-get": self.both("quiet-get", QUIET_GET, "ms"),
+            "checker-ratios": self.checker_ratios(),
         }
 
     def results(self) -> dict[str, str]:
         """The results in words for the index, by part. They come from the same values as the tables."""
         return {
             "bench-kube": f"p99 latency of writes: {self.both('kube', P99, 'ms')}. CPU time per write: {self.both('kube', CPU, 'µs')}",
+            "bench-quiet-get": self.both("quiet-get", QUIET_GET, "ms"),
             "bench-32500": f"p99 latency of writes: {self.cell('nodes-32500', 'Synod', P99)} ms",
             "bench-nodes": f"With 130,000 nodes, {self.load_verdict('nodes-130000', 'Synod')}. "
             f"With a tenth as many, {self.load_verdict('nodes-etcd-13000', 'etcd')}",
@@ -233,7 +249,8 @@ class Figures:
             "bench-sizes": f"With 30 GB a restart takes {self.cell('size-30', 'Synod', RESTART)} s, "
             f"and the member then has {self.cell('size-30', 'Synod', MEMORY_RESTARTED)} MiB of memory",
             "bench-peak": f"Puts from h2load: {self.both('h2load', RATE, 'a second')}",
-            "bench-operations": "See [the tables](loads.md#every-operation)",
+            "bench-operations": f"Synod needs {self.operation_ratios()} of etcd's CPU time, by [operation](loads.md#every-operation)",
+            "bench-checker-peers": f"Synod needs {self.checker_ratios()}",
             "failover-table": f"When the leader is killed, the longest wait on Synod is {self.wait('kill', 'Synod')}. "
             f"On etcd it is {self.wait('kill', 'etcd')}",
         }

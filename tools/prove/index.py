@@ -22,12 +22,7 @@ The gate's short form of a long check, `NAME-gate`, is shown only until both hav
 BENCHMARKS = """## Benchmarks
 
 `just prove benchmarks` runs these measurements on [one virtual machine](../figures.md). A benchmark has no goal, and fails only on an error, such as a lost write.
-A result is from one run, unless it gives a number of runs. A figure is the median of all runs and their rounds, with the range in brackets.
-The records also have the share of CPU time that the host kept from the machine."""
-
-
-def commits(runs: list[Run]) -> str:
-    return ", ".join(dict.fromkeys(f"`{run.commit}`" for run in runs))
+A figure is the median of all runs and their rounds, with the range in brackets."""
 
 
 def claim(part: Part) -> str:
@@ -45,8 +40,6 @@ def result(part: Part, runs: list[Run], computed: dict[str, str]) -> str:
     words = computed.get(part.name) or merge_texts([run.result for run in runs if run.result])
     if part.rounded:
         words = re.sub(NUMBER, lambda number: rounded(float(number[0].replace(",", ""))), words)
-    if part.section_has_result:
-        words = ""
     sentences = [words.removesuffix(".") + "."] if words else []
     if len(runs) > 1:
         sentences.append(f"({len(runs)} runs)")
@@ -112,16 +105,9 @@ def topics(parts: list[Part], records: Records, computed: dict[str, str]) -> lis
 
 
 def tally(parts: list[Part], records: Records) -> str:
-    """Counts the checks. It names a commit only if all results belong to that commit."""
     runs = [records[part.name][-1] for part in parts if records[part.name]]
     failed = sum(1 for run in runs if run.failure)
-    counts = f"Of {len(parts)} checks, {len(runs) - failed} passed when they last ran, {failed} failed, and {len(parts) - len(runs)} have not run yet."
-    different = len({run.commit for run in runs})
-    if different == 1:
-        return f"{counts} All results belong to commit {commits(runs)}."
-    if different > 1:
-        return f"{counts} The results belong to {different} different commits."
-    return counts
+    return f"Of {len(parts)} checks, {len(runs) - failed} passed when they last ran, {failed} failed, and {len(parts) - len(runs)} have not run yet."
 
 
 def render(parts: list[Part], records: Records, computed: dict[str, str]) -> str:

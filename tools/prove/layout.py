@@ -4,20 +4,6 @@ from .records import Table
 from .register import Part
 
 
-def without_columns(table: Table, titles: list[str]) -> Table:
-    kept = [column for column, title in enumerate(table[0]) if title not in titles]
-    return [[row[column] for column in kept] for row in table]
-
-
-def grouped(table: Table) -> Table:
-    """Rows that differ only in their first cell become one row, which lists those cells."""
-    header, *rows = table
-    labels: dict[tuple[str, ...], list[str]] = {}
-    for label, *cells in rows:
-        labels.setdefault(tuple(cells), []).append(label)
-    return [header, *([", ".join(group), *cells] for cells, group in labels.items())]
-
-
 def joined(tables: list[Table]) -> Table:
     """Puts the last columns of tables side by side, each under its table's first title. The other cells identify a row."""
     values: dict[tuple[str, ...], list[str]] = {}
@@ -29,10 +15,7 @@ def joined(tables: list[Table]) -> Table:
 
 
 def arrange(part: Part, tables: list[Table]) -> list[Table]:
-    tables = [without_columns(table, part.section_omit) for table in tables]
-    if part.section_layout == "grouped":
-        return [grouped(table) for table in tables]
     # A failed run may have printed tables of other shapes, which stay apart.
-    if part.section_layout == "joined" and len({tuple(table[0][1:]) for table in tables}) == 1 and len(tables[0][0]) > 1:
+    if part.section_joined and len({tuple(table[0][1:]) for table in tables}) == 1 and len(tables[0][0]) > 1:
         return [joined(tables)]
     return tables

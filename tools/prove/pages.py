@@ -17,19 +17,14 @@ MARKED = re.compile(r"(<!-- generated: (\S+) -->).*?(<!-- end of \2 -->)", re.DO
 
 
 def section(part: Part, runs: list[Run]) -> str:
-    """The tables of a part, and the commit that they belong to."""
-    if runs and all(run.commit == part.section_outdated and not run.failure for run in runs):
-        record = os.path.relpath(records.file_of(part), Path(part.section).parent)
-        return f"The last run, at commit {index.commits(runs)}, is outdated. [The record]({record}) has its tables."
+    """The tables of a part. The records name their commit."""
     with_tables = [run for run in runs if run.tables]
     tables = merge_tables([run.tables for run in with_tables])
     blocks = [markup.table(table) for table in layout.arrange(part, tables)]
     if not with_tables:
         blocks.append("No result is recorded.")
-    elif len(with_tables) == 1:
-        blocks.append(f"One run, at commit {index.commits(with_tables)}.")
-    else:
-        blocks.append(f"The median and range of {len(with_tables)} runs of one program, at {index.commits(with_tables)}.")
+    elif len(with_tables) > 1:
+        blocks.append(f"The median and range of {len(with_tables)} runs.")
     if any(run.failure for run in runs):
         blocks.append("**A run has failed.**")
     return "\n\n".join(blocks)

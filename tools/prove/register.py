@@ -68,10 +68,7 @@ class Part:
     pages: list[str] = field(default_factory=list)
     section: str = ""
     section_lines: str = r"^\|"
-    section_omit: list[str] = field(default_factory=list)
-    section_layout: str = ""
-    section_outdated: str = ""
-    section_has_result: bool = False
+    section_joined: bool = False
     simulation: bool = False
     reproducible: bool = False
     rounded: bool = False
@@ -103,8 +100,6 @@ def parse_part(table: dict[str, Any], each: str, needs: dict[str, Need], topics:
     re.compile(part.section_lines)
     if part.tier not in TIERS:
         raise ValueError(f"the tier is {part.tier}; expected one of {', '.join(TIERS)}")
-    if part.section_layout not in ("", "grouped", "joined"):
-        raise ValueError(f"the section's layout is {part.section_layout}; expected grouped or joined")
     if part.is_benchmark and any(finding.at_least or finding.at_most for finding in part.result):
         raise ValueError("a benchmark has no goal; its only bound is `at_most = 0`, for a count of errors")
     return part

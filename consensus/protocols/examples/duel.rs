@@ -9,8 +9,7 @@
 //! preempted proposer waits for a random time that doubles with each loss, and the adversary loses
 //! as soon as one wait is longer than its reach.
 //!
-//! `cargo run --release -p synod-protocols --example duel` prints the table of
-//! `docs/evidence/figures/protocols.md`.
+//! `cargo run --release -p synod-protocols --example duel` prints a table of such duels.
 
 use std::time::Duration;
 

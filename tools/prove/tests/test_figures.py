@@ -51,6 +51,12 @@ class MediansTest(unittest.TestCase):
         table = Figures({"failover-table": [Run("commit", "date", 1, "", data={"results": results})]}).comparison()
         self.assertEqual([row[1:4] for row in table[-2:]], [["7", "7,000", "< 0.01"], ["300", "600", "0.50"]])
 
+    def test_the_checker_has_the_ratios_of_all_runs(self) -> None:
+        first = Run("commit", "date", 1, "", data={"ratios": {"Porcupine": [0.1, 0.5], "AWDIT": [0.2]}})
+        second = Run("commit", "date", 1, "", data={"ratios": {"Porcupine": [1.5]}})
+        words = Figures({"bench-checker-peers": [first, second]}).checker_ratios()
+        self.assertEqual(words, "0.50 (0.10 to 1.50) of Porcupine's CPU time, and 0.20 of AWDIT's")
+
     def test_a_store_fell_behind_only_if_writes_were_not_sent(self) -> None:
         verdicts = {
             (): "Synod was not measured",

@@ -12,10 +12,6 @@ class LayoutTest(unittest.TestCase):
         for texts in (["It took 2 s.", "It took 3 s."], ["It had 4.5 nines.", "It had 4.6 nines."], ["1 won.", "1 lost."], []):
             self.assertIsNone(sum_texts(texts), texts)
 
-    def test_equal_rows_are_grouped(self) -> None:
-        table = [["name", "result", "seconds"], ["a", "x", "1"], ["b", "y", "2"], ["c", "x", "3"]]
-        self.assertEqual(layout.grouped(layout.without_columns(table, ["seconds"])), [["name", "result"], ["a, c", "x"], ["b", "y"]])
-
     def test_joined_tables_keep_rows_with_other_bounds_apart(self) -> None:
         first = [["p", "bounds", "states"], ["a", "x", "1"], ["b", "y", "2"]]
         second = [["q", "bounds", "states"], ["a", "x", "3"], ["b", "z", "4"]]

@@ -111,17 +111,16 @@ class RunnerTest(unittest.TestCase):
         second = self.commit()
         self.prove(0, "--index")
         self.assertEqual(git(self.root, "status", "--porcelain"), "")
-        self.assertIn(f"All results belong to commit `{first}`", self.read(INDEX))
 
         self.assertEqual(self.prove(0, "b"), ["b"])
-        self.assertIn("2 different commits", self.read(INDEX))
         commits = {name: runs[-1]["commit"] for name, runs in json.loads(self.read(CHECKS)).items()}
         self.assertEqual((commits["a"], commits["b"]), (first, second))
 
     def test_documentation_may_be_committed_during_a_run(self) -> None:
         first = self.commit(part("a", "echo got 1 | tee README.md; git commit -qam Edit"), part("b"))
         self.prove(0)
-        self.assertIn(f"2 passed when they last ran, 0 failed, and 0 have not run yet. All results belong to commit `{first}`", self.read(INDEX))
+        self.assertIn("2 passed when they last ran, 0 failed, and 0 have not run yet.", self.read(INDEX))
+        self.assertEqual(json.loads(self.read(CHECKS))["b"][-1]["commit"], first)
 
     def test_a_benchmark_keeps_all_runs_of_one_program(self) -> None:
         self.write(PAGE, "head <!-- generated: a --><!-- end of a --> tail")
@@ -131,7 +130,7 @@ class RunnerTest(unittest.TestCase):
         self.prove(0, "--again", "a", RATE="344")
         self.commit(speed, part("b"))
         self.prove(0, "a", RATE="60")
-        self.assertRegex(self.read(PAGE), r"(?s)^head .*\| put \| got 60 \(50 to 344\) \|.* 3 runs .* tail$")
+        self.assertRegex(self.read(PAGE), r"(?s)^head .*\| put \| got 60 \(50 to 344\) \|.* 3 runs.* tail$")
         self.assertIn("| It got 60 (50 to 344) apples.", self.read(INDEX))
         self.assertIn("(3 runs)", self.read(INDEX))
 
@@ -301,24 +300,6 @@ class RunnerTest(unittest.TestCase):
         self.prove(0, "long")
         self.prove(1)
         self.assertRegex(self.read(INDEX), r"`a-gate`: \*\*Failed:\*\* exit status 1.*<br>`a`: It got 1,000 apples")
-
-    def test_an_outdated_table_returns_with_the_next_run(self) -> None:
-        self.write(PAGE, "<!-- generated: a --><!-- end of a -->")
-        first = self.commit(part("a", "echo '| got 4 | x |'", section=PAGE))
-        self.prove(0)
-        self.commit(part("a", "echo '| got 5 | x |'", section=PAGE, section_outdated=first))
-        self.prove(0, "--index")
-        self.assertIn("[The record](results.json)", self.read(PAGE))
-        self.assertNotIn("got 4", self.read(PAGE))
-        self.prove(0)
-        self.assertIn("| got 5 | x |", self.read(PAGE))
-
-    def test_a_result_in_a_section_is_not_repeated_but_a_failure_is(self) -> None:
-        self.write(PAGE, "<!-- generated: a --><!-- end of a -->")
-        self.commit(part("a", "echo '| got 4 | x |'; false", section=PAGE, section_has_result=True))
-        self.prove(1)
-        self.assertIn("**Failed:** exit status 1", self.read(INDEX))
-        self.assertNotIn("got 4", self.read(INDEX))
 
     def test_a_register_with_a_byte_order_mark_is_read(self) -> None:
         self.commit(part("a"))
