@@ -1,6 +1,7 @@
 # Sourced by each test, whose argument is the directory of a release.
 set -euo pipefail
 release=$(realpath "${1:?usage: $0 RELEASE_DIRECTORY}")
+tests=$(realpath "$(dirname "$0")")
 [ "$(id -u)" = 0 ] || { echo "$0 needs root, to create namespaces" >&2; exit 1; }
 
 # Packages use fixed ports and paths, so the test starts again as process 1 of its own namespaces, which end with it.
