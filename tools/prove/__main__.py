@@ -5,7 +5,7 @@ import signal
 import sys
 from pathlib import Path
 
-from . import pages, records, register, reproduce
+from . import pages, records, register
 from .register import Failure, Part
 from .runner import Runner
 
@@ -18,7 +18,6 @@ def arguments() -> argparse.Namespace:
         "--list": "print the parts, with their groups and last results (default: all parts)",
         "--again": "also repeat parts that have succeeded on this code",
         "--index": "only render the index and the figures from the recorded results",
-        "--reproduce": "compare pages from seeds with the program's output (default: all quick ones)",
     }.items():
         mode.add_argument(flag, action="store_true", help=meaning)
     options = parser.parse_intermixed_args()
@@ -58,8 +57,6 @@ def main() -> bool:
     if options.index:
         pages.update(root, parts)
         return True
-    if options.reproduce:
-        return reproduce.check(root, named or [part for part in parts if part.reproducible])
     return run(Runner(root, parts), named or register.select(parts, ["gate"]), repeats=options.again)
 
 

@@ -221,7 +221,6 @@ class Figures:
             "nodes": self.side_by_side(NODES, [RATE, P50, P99, UNSENT, FAILED, LOST, MEMORY]),
             "peak": self.peak_table(),
             "operations-100000": self.operations_table("operations-100000"),
-            "operations-1000000": self.operations_table("operations-1000000"),
             "2gb": self.beside_etcd("2gb", [MEMORY, MEMORY_RESTARTED, DISK, WRITTEN, RESTART, LIST, P99, UNSENT, FAILED]),
             "sizes": self.side_by_side(SIZES, [MEMORY, MEMORY_RESTARTED, DISK, RESTART, LIST, P99_BESIDE_LIST, UNSENT, FAILED]),
             "failover": self.failover_table(),

@@ -21,8 +21,8 @@ A check has passed unless it is marked as failed or not run. The result of a com
 The gate's short form of a long check, `NAME-gate`, is shown only until both have passed."""
 BENCHMARKS = """## Benchmarks
 
-`just prove benchmarks` runs these measurements on [one virtual machine](../figures.md). A benchmark has no goal, and fails only on an error, such as a lost write.
-A figure is the median of all runs and their rounds, with the range in brackets."""
+`just prove benchmarks` runs these measurements on [one virtual machine](../figures.md). A benchmark has no goal, and fails only on an error, such as a lost write or a wrong answer.
+A figure is the median of all runs and their rounds, with the range in brackets. [The records](figures) have each benchmark's full tables."""
 
 
 def claim(part: Part) -> str:

@@ -5,7 +5,7 @@ import os
 import re
 from pathlib import Path
 
-from . import index, layout, markup, records
+from . import index, markup, records
 from .figures import Figures
 from .medians import merge_tables
 from .records import Run
@@ -20,7 +20,7 @@ def section(part: Part, runs: list[Run]) -> str:
     """The tables of a part. The records name their commit."""
     with_tables = [run for run in runs if run.tables]
     tables = merge_tables([run.tables for run in with_tables])
-    blocks = [markup.table(table) for table in layout.arrange(part, tables)]
+    blocks = [markup.table(table) for table in tables]
     if not with_tables:
         blocks.append("No result is recorded.")
     elif len(with_tables) > 1:

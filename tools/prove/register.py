@@ -68,9 +68,7 @@ class Part:
     pages: list[str] = field(default_factory=list)
     section: str = ""
     section_lines: str = r"^\|"
-    section_joined: bool = False
     simulation: bool = False
-    reproducible: bool = False
     rounded: bool = False
 
     @property

@@ -40,7 +40,7 @@ class Runner:
 
     def __init__(self, root: Path, parts: list[Part]) -> None:
         if not (root / ".git").exists():
-            raise Failure("a result belongs to a commit, so parts run only in a git clone; --list, --index and --reproduce need none")
+            raise Failure("a result belongs to a commit, so parts run only in a git clone; --list and --index need none")
         self.root = root
         self.parts = parts
         self.commit = checkout.code_commit(root)
@@ -150,7 +150,7 @@ class Runner:
         text = log.read_bytes()[offset:].decode(errors="replace")
         text = text.replace(str(self.provider.target), "target").replace(f"{self.root}/", "")
         run.result = output.result(part, text)
-        if part.section:
+        if part.section or part.is_benchmark:
             run.tables = output.tables(part, text)
         try:
             if data.exists():

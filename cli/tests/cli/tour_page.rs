@@ -13,8 +13,8 @@ fn commands(page: &str) -> Vec<&str> {
     lines
 }
 
-/// The page's commands succeed, and its table has the tour's stops in order, with the same terms
-/// and commands.
+/// The page's commands succeed, and its table has the tour's stops in order, with the same terms.
+/// The experiments that the stops name succeed too.
 #[test]
 fn the_tour_page_works() {
     let page = include_str!("../../../docs/tour.md");
@@ -23,17 +23,13 @@ fn the_tour_page_works() {
     let mut experiments = BTreeSet::new();
     let mut stops = String::new();
     for row in page.lines().filter(|line| line.contains("| `synod tour ")) {
-        let cells: Vec<String> = row
-            .split(" | ")
-            .map(|cell| cell.trim_matches(['|', ' ', '`']).replace("\\|", "|"))
-            .collect();
-        let [_, chinese, _, stop, deeper] = &cells[..] else { panic!("five cells: {row}") };
+        let cells: Vec<&str> =
+            row.split(" | ").map(|cell| cell.trim_matches(['|', ' ', '`'])).collect();
+        let [_, chinese, stop] = cells[..] else { panic!("three cells: {row}") };
         let text = shell.run(stop);
-        assert!(
-            text.contains(chinese) && text.contains(&format!("More: {deeper}\n")),
-            "{row}\n{text}"
-        );
-        experiments.insert(deeper.clone());
+        assert!(text.contains(chinese), "{row}\n{text}");
+        let deeper = text.lines().find_map(|line| line.trim().strip_prefix("More: "));
+        experiments.insert(deeper.expect("an experiment").to_owned());
         stops += &text;
     }
     for command in experiments {

@@ -2,6 +2,7 @@
 //!
 // The page is shared with the manual, where its links lead to other files. The first definition of
 // a link wins, so these keep the reader within the API documentation.
+//! [a key-value service]: #in-the-repository
 //! [counter]: #in-the-repository
 //! [job queue]: #in-the-repository
 //! [replicated SQL]: #in-the-repository

@@ -275,10 +275,10 @@ class RunnerTest(unittest.TestCase):
         self.prove(1)
         self.assertNotIn("got 42", self.output + self.read(CHECKS))
 
-    def test_a_source_archive_lists_renders_and_reproduces(self) -> None:
-        self.commit(part("a", f"echo old >{PAGE}", pages=[PAGE], reproducible=True))
+    def test_a_source_archive_lists_and_renders(self) -> None:
+        self.commit(part("a", f"echo old >{PAGE}", pages=[PAGE]))
         shutil.rmtree(self.root / ".git")
-        for flag in ("--list", "--index", "--reproduce"):
+        for flag in ("--list", "--index"):
             self.prove(0, flag)
         self.assertEqual(self.prove(1), [])
         self.assertIn("only in a git clone", self.output)
@@ -305,13 +305,6 @@ class RunnerTest(unittest.TestCase):
         self.commit(part("a"))
         self.write(REGISTER, "\ufeff" + self.read(REGISTER).replace("\n", "\r\n"))
         self.assertEqual(self.prove(0), ["a"])
-
-    def test_a_stale_page_does_not_reproduce(self) -> None:
-        self.commit(part("a", f"echo got 1 | tee {PAGE}", pages=[PAGE], reproducible=True), part("b"))
-        self.assertEqual(self.prove(1, "--reproduce"), ["a"])
-        self.assertEqual(self.read(PAGE), "old\n")
-        self.prove(0)
-        self.prove(0, "--reproduce")
 
     def test_mistakes_are_named_before_anything_runs(self) -> None:
         for parts in (part("a"), part("a", typo=1), part("a", needs=["typo"]), part("a") + 2 * part("typo")):

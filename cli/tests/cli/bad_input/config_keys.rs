@@ -42,7 +42,7 @@ const TOLERATED: [(&str, &str); 5] = [
     ),
 ];
 
-/// Whether docs/reference/etcd-differences.md lists that Synod treats this form of this key in
+/// Whether Synod is meant to treat this form of this key in
 /// another way.
 fn is_listed(key: &str, form: &str) -> bool {
     let is_refused = REFUSED.split(' ').any(|refused| key.ends_with(refused));

@@ -114,13 +114,6 @@ fn simulation() -> Simulation<Old> {
     Simulation::new(Old::default, |rng| OldCommand::Add { amount: rng.below(10) as i64 })
 }
 
-#[test]
-fn the_manual_shows_the_whole_protocol() {
-    let (_, code) = include_str!("write_all.rs").split_once("\n\n").unwrap();
-    let manual = include_str!("../../../../docs/reference/own-protocol.md");
-    assert!(manual.contains(&code.replace("pub(crate) ", "")));
-}
-
 #[tokio::test]
 async fn a_correct_protocol_runs_on_real_nodes() {
     let site = Site::with_founders(2);

@@ -1,4 +1,4 @@
-//! The protocol of `docs/reference/own-protocol.md`, which shows this file.
+//! A whole protocol that needs only `synod::protocol`: the example of `docs/reference/own-protocol.md`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

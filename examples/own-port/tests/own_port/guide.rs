@@ -40,36 +40,15 @@ async fn add_once(node: &Node<Counter>, id: RequestId) -> Result<u64, Error> {
     }
 }
 
-async fn announce(node: &Node<Counter>) -> Result<(), BoxError> {
-    let task = async |_term| {
-        node.wait_for(|counter| (counter.value >= 100).then_some(())).await?;
-        println!("the counter has reached 100");
-        Ok(())
-    };
-    node.while_leader(task).await
-}
-
-async fn join() -> Result<Node<Counter>, synod::StartError> {
-    let config = Config::join("data", "10.0.0.4:7001", ["10.0.0.2:7001"]);
-    Node::start(config.tls("node.pem", "node.key", "ca.pem"), Counter::default()).await
-}
-
 #[test]
-fn the_guide_has_compiled_code_and_the_whole_service() {
+fn the_guide_has_compiled_code() {
     let guide = include_str!("../../../../docs/library.md");
     let service = include_str!("../../src/bin/kv_service.rs");
-    assert!(service.lines().count() < 200);
-    let mut not_shown = service.to_owned();
     for rest in guide.split("```rust\n").skip(1) {
         let (block, _) = rest.split_once("```").expect("the block ends");
         let is_compiled = service.contains(block) || include_str!("guide.rs").contains(block);
         assert!(is_compiled, "this block differs from its source:\n{block}");
-        not_shown = not_shown.replace(block, "");
     }
-    assert!(
-        not_shown.lines().all(|line| line.is_empty() || line.starts_with("//!")),
-        "{not_shown}"
-    );
 }
 
 /// The API documentation replaces each link to a file of the repository, which it cannot reach.
