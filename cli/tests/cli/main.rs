@@ -63,7 +63,7 @@ mod release_0_2;
 mod release_0_3;
 mod release_0_4;
 mod release_0_5;
-mod release_0_6;
+mod releases_from_0_6;
 mod restore;
 #[cfg(feature = "lab")]
 mod run_page;
