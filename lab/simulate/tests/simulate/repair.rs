@@ -169,7 +169,8 @@ fn rare_combinations_heal() {
         (1217, false, "combined-damage,snapshots,kill,loss,members"), // The leader cannot send.
         (1245, false, "combined-damage,snapshots,kill,loss,members"), // A snapshot is refused.
         (75_003_016, false, "combined-damage,loss,members"),          // No snapshot can free files.
-        (1118, true, "combined-damage,snapshots,kill,loss"),          // Stale files have the room.
+        (70_002_631, false, "combined-damage,snapshots,members"), // Peers have compacted the values.
+        (1118, true, "combined-damage,snapshots,kill,loss"),      // Stale files have the room.
     ] {
         let faults = FaultSet::parse(faults).expect("they exist");
         let safety = Duration::from_secs(2);

@@ -94,6 +94,8 @@ struct DamagedValue {
     copy: Option<Bytes>,
     /// Whether a peer has supplied the copy. Any other copy may be the last one.
     is_on_peer: bool,
+    /// Whether the store has compacted the version since the attempt began.
+    is_obsolete: bool,
 }
 
 /// An attempt to repair all damaged files. A *group* is the runs of one file, or as many of them as
@@ -197,16 +199,28 @@ impl Attempt {
                 // An open file or a cache may still have what the disk has lost.
                 let copy = read.or_else(|| Copier::default().value(&record, &place));
                 self.has_used_cache |= copy.is_some();
-                let value = DamagedValue { at: *at, copy, is_on_peer: false };
+                let value = DamagedValue { at: *at, copy, is_on_peer: false, is_obsolete: false };
                 self.damaged.insert(value_id(record.rev()), value);
             }
+        }
+    }
+
+    /// Stops asking for the group's values that `newest` has compacted during the attempt. The peers
+    /// have compacted them too, so each of them would search its files in vain, for every group.
+    pub(super) fn skip_compacted(&mut self, newest: &View) {
+        if newest.compacted <= self.view.compacted {
+            return;
+        }
+        for value in self.damaged.values_mut() {
+            let record = self.view.arena.record(value.at);
+            value.is_obsolete = is_compacted(newest, record.key(), record.main());
         }
     }
 
     /// The revisions of the next values above `after` that no peer has supplied, for one request.
     pub(super) fn wanted_after(&self, after: ValueId) -> Vec<ValueId> {
         let later = self.damaged.range((Bound::Excluded(after), Bound::Unbounded));
-        let wanted = later.filter(|(_, value)| !value.is_on_peer);
+        let wanted = later.filter(|(_, value)| !value.is_on_peer && !value.is_obsolete);
         wanted.map(|(id, _)| *id).take(REQUESTED_VALUES_MAX).collect()
     }
 

@@ -268,6 +268,7 @@ impl ValueRepair {
         match result.0 {
             WorkResult::Read(mut attempt) => {
                 self.late_copies.retain(|(id, value)| !attempt.accept(*id, value));
+                attempt.skip_compacted(store.view());
                 self.ask(now, attempt, 0, START);
             }
             WorkResult::Write(attempt) => self.on_written(now, store, attempt),

@@ -182,6 +182,27 @@ fn a_compacted_value_is_not_reported_as_missing() {
     assert_eq!((report.missing, report.named), (1, vec![("k6".into(), 8)]));
 }
 
+/// This peer still has the value, so the repair would write it if it asked.
+#[test]
+fn peers_are_not_asked_for_a_value_that_is_compacted_meanwhile() {
+    let peer = filled(&SimDisk::new(1));
+    let moved = |compacts: bool| {
+        let disk = SimDisk::new(0);
+        let mut store = filled(&disk);
+        _ = store.apply_op(&Op::Put(Put { value: value(99), ..put(5) }), NodeId(1), Audience::None);
+        flip(&disk, &store, &[5, 6]);
+        let compact = Op::Compact { revision: store.revision() };
+        let report = repair_with(&mut store, Some(&peer), |store| {
+            if compacts {
+                _ = store.apply_op(&compact, NodeId(1), Audience::None);
+            }
+        });
+        assert_eq!(report.missing, 0);
+        report.moved
+    };
+    assert_eq!(moved(true), moved(false) - 1);
+}
+
 /// The log is needed until its copy is written, and a snapshot from before that cannot replace it.
 #[test]
 fn the_log_is_kept_until_the_copy_is_durable() {
