@@ -9,14 +9,15 @@ use serde::{Deserialize, Serialize};
 /// and restarts.
 ///
 /// [`Node::new_client`](crate::Node::new_client) returns the first ID of a *client*, and
-/// [`next`](RequestId::next) each further one. A client has one request in flight at a time.
+/// [`advance`](RequestId::advance) makes it the next one. A client has one request in flight at a time.
 ///
 /// To hand an ID to another process, use serde, or its text: `CLIENT-SEQUENCE-ISSUED`. The last
 /// number says when the client was created. Without it, an ID counts as old as the cluster.
 ///
 /// ```
-/// let id: synod::RequestId = "4711-1-20".parse()?;
-/// assert_eq!(id.next().to_string(), "4711-2-20");
+/// let mut id: synod::RequestId = "4711-1-20".parse()?;
+/// id.advance();
+/// assert_eq!(id.to_string(), "4711-2-20");
 /// # Ok::<(), synod::BoxError>(())
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -29,13 +30,14 @@ pub struct RequestId {
 }
 
 impl RequestId {
-    /// The ID of this client's next request.
+    /// Makes this the ID of the client's next request.
     ///
     /// # Panics
     /// After 2<sup>64</sup> requests.
-    #[must_use]
-    pub fn next(self) -> RequestId {
-        RequestId { sequence: self.sequence.strict_add(1), ..self }
+    // It returns nothing. A method that returned the next ID would look like an iterator's, and two
+    // equal commands with that ID would be applied once.
+    pub fn advance(&mut self) {
+        self.sequence = self.sequence.strict_add(1);
     }
 }
 

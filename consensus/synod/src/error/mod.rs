@@ -152,7 +152,7 @@ impl fmt::Display for Error {
             ),
             Error::IdReused => f.write_str(
                 "a command with other content was applied under this request ID; call \
-                 `RequestId::next` for each new command",
+                 `RequestId::advance` for each new command",
             ),
             Error::ReplyLost { cause } => {
                 write!(f, "the command was applied earlier, but its reply is lost: {cause}")

@@ -66,12 +66,13 @@ impl<S: DiskStateMachine> Node<S> {
     /// # Example
     /// ```no_run
     #[doc = example_setup!()]
-    /// let id = node.new_client();
+    /// let mut id = node.new_client();
     /// let length = match node.propose_once(id, Push(1)).await {
     ///     Err(Error::InDoubt { stop: None }) => node.propose_once(id, Push(1)).await?,
     ///     outcome => outcome?,
     /// };
-    /// node.propose_once(id.next(), Push(2)).await?;
+    /// id.advance();
+    /// node.propose_once(id, Push(2)).await?;
     /// # Ok(()) }
     /// ```
     pub fn propose_once(

@@ -131,7 +131,7 @@ async fn a_dropped_proposal_can_be_repeated() {
     let node = Node::start(site.config(1), ledger(&site, 1)).await.unwrap();
     let mut id = node.new_client();
     for sequence in 1..=20 {
-        id = id.next();
+        id.advance();
         drop(node.propose_once(id, 1));
         assert_eq!(node.propose_once(id, 1).await, Ok(sequence));
     }

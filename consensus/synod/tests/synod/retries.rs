@@ -74,7 +74,9 @@ async fn another_command_under_an_id_fails() {
         drop(node);
         node = Node::start(site.config(1), Total(0)).await.unwrap();
     }
-    assert_eq!(node.propose_once(id.next(), [1].into()).await, Ok(211));
+    let mut next = id;
+    next.advance();
+    assert_eq!(node.propose_once(next, [1].into()).await, Ok(211));
 }
 
 #[derive(Default, Serialize, Deserialize)]
