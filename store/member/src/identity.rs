@@ -158,6 +158,7 @@ impl Membership {
             peers: BTreeMap::new(),
             levels: BTreeMap::new(),
             restored_records: None,
+            skips_revisions: false,
             paths: Paths::of(&settings.data_dir),
             first_number: 0,
             was_known: false,

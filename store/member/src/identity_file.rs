@@ -24,6 +24,8 @@ use crate::layout::paths::Paths;
 const FIRST_LINE: &str = "synod-member 2";
 /// The first line in the flat layout. The other lines are the same.
 const FIRST_LINE_FLAT: &str = "synod-member 1";
+/// An older release quotes this line when it refuses the file.
+const SKIPS_REVISIONS: &str = "needs release 0.7 to skip revisions";
 /// Bytes of the file `member/identity`; a larger one is damaged.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
@@ -49,6 +51,9 @@ pub(crate) struct Membership {
     pub(crate) levels: BTreeMap<NodeId, Level>,
     /// For a restored member that has not run yet, the number of records in its log.
     pub(crate) restored_records: Option<usize>,
+    /// Whether its restore [skips revisions](crate::revisions). An older release would serve without
+    /// that skip, and stop at it later, so the line for this makes it refuse the directory.
+    pub(crate) skips_revisions: bool,
     /// Where the member's files are.
     pub(crate) paths: Paths,
     /// The first command number of the run that writes the file. Earlier runs used only lower
@@ -176,6 +181,9 @@ impl Membership {
         if let Some(records) = self.restored_records {
             text.push_str(&format!("restored {records}\n"));
         }
+        if self.skips_revisions {
+            text.push_str(&format!("{SKIPS_REVISIONS}\n"));
+        }
         if self.joined {
             text.push_str("joined later\n");
         }
@@ -251,6 +259,7 @@ fn parse(body: &str, paths: &Paths) -> Result<Membership, String> {
         peers: BTreeMap::new(),
         levels: BTreeMap::new(),
         restored_records: None,
+        skips_revisions: false,
         paths: paths.clone(),
         first_number: 0,
         was_known: true,
@@ -290,6 +299,7 @@ fn parse(body: &str, paths: &Paths) -> Result<Membership, String> {
                     rest.split_once(' ').ok_or_else(|| format!("'{line}' is not a level"))?;
                 found.levels.insert(NodeId(hex(id)?), Level(hex(level)?));
             }
+            _ if line == SKIPS_REVISIONS => found.skips_revisions = true,
             _ => return Err(format!("'{line}' is unknown")),
         }
     }
@@ -323,6 +333,7 @@ mod tests {
             peers: BTreeMap::from([(NodeId(7), parse_urls("http://h:2").expect("addresses"))]),
             levels: BTreeMap::from([(NodeId(8), Level::CURRENT)]),
             restored_records: Some(2),
+            skips_revisions: true,
             paths: Paths::default(),
             first_number: 1,
             was_known: true,

@@ -332,10 +332,12 @@ pub(crate) fn lay_out(
     log.mark()?;
     // They hold the lock of the directory.
     drop((log, files));
-    if revisions == Revisions::Skip {
+    let skips_revisions = revisions == Revisions::Skip;
+    if skips_revisions {
         plan_skip(&paths, Some(revision))?;
     }
     // The identity file is written last, because it marks the staging directory as complete.
-    Membership { paths, restored_records: Some(records.len()), ..membership }.save()?;
+    Membership { paths, restored_records: Some(records.len()), skips_revisions, ..membership }
+        .save()?;
     Ok(staging.commit()?)
 }

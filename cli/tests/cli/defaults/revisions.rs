@@ -53,6 +53,25 @@ fn each_restore_skips_what_clients_have_seen() {
     }
 }
 
+/// Release 0.6 refuses an identity with a line that it does not know. It must not serve before a
+/// skip, but a downgrade needs a directory that it opens.
+#[test]
+fn only_a_restore_that_skips_rules_out_older_releases() {
+    let old = cluster_with_a_key();
+    let file = old.save_snapshot();
+    for (bump, is_ruled_out) in
+        [(&[][..], true), (&["--bump-revision=1000000000", "--mark-compacted"], false)]
+    {
+        let new = Cluster::prepare(1, &[]);
+        let member = &new.members[0];
+        let flags = member.flags();
+        let flags: Vec<_> = flags.iter().map(String::as_str).collect();
+        member.run(&[&["snapshot", "restore", &file], bump, &flags].concat());
+        let identity = std::fs::read_to_string(member.data.join("member/identity"));
+        assert_eq!(identity.expect("a file").contains("\nneeds release 0.7"), is_ruled_out);
+    }
+}
+
 /// A forced start skips once, unless it is a drill.
 #[test]
 fn a_forced_start_skips_revisions() {
