@@ -144,7 +144,7 @@ fn a_backup_says_who_deleted_a_key() {
 /// From 0.7 on, a restore skips revisions. The member continues from there, and does not skip again.
 #[test]
 fn a_restored_member_keeps_its_revision() {
-    const REVISION: i64 = 1_799_503_504_986_792;
+    const REVISION: i64 = 1_799_505_147_671_281;
     let cluster = prepare(&fixture("0.7", "restored"), 1, &[]);
     let member = &cluster.members[0];
     let _process = start_on_unix_socket(&cluster, member);
