@@ -114,7 +114,7 @@ impl Raft {
             let should_take_over = !is_up_to_date && self.suspicions.has_lost_leader();
             mutant!(self, LongerLogWaits => let should_take_over = false);
             if should_take_over {
-                self.campaign_soon();
+                self.campaign_soon(Duration::ZERO);
             }
         } else if self.voted_for.is_none() && self.leader.is_none() && is_up_to_date {
             // A replica has one vote in a term, so two candidates cannot both win it (5.2).
@@ -237,7 +237,11 @@ impl Raft {
         let (Part::PreCandidate(tally) | Part::Candidate(tally)) = &self.part else { return };
         let outcome = quorum::joint_vote(self.members(), |node| tally.get(&node).copied());
         if matches!(self.part, Part::Candidate(_)) && self.is_split_after_hint(tally) {
-            self.campaign_soon();
+            // A rival may have won. Without a pre-vote, the next term would depose a distant winner
+            // whose first append is still on its way.
+            let one_way = self.suspicions.slack() / 4;
+            mutant!(self, DeposesDistantWinner => let one_way = Duration::ZERO);
+            self.campaign_soon(if self.options.pre_vote { Duration::ZERO } else { one_way });
         }
         match (outcome, &self.part) {
             (Outcome::Pending, _) => {}
@@ -249,12 +253,13 @@ impl Raft {
     }
 
     /// Brings the next attempt forward, because the current election is not expected to succeed.
-    fn campaign_soon(&mut self) {
+    /// That attempt waits for at least `pause`.
+    fn campaign_soon(&mut self, pause: Duration) {
         let heartbeat = self.options.heartbeat;
         let slack = self.suspicions.slack();
         // The delay is random so that rivals do not collide again. The slower their requests are,
         // the further apart they must be.
-        let soon = self.now + self.rng.span(heartbeat / 10, heartbeat + slack / 2);
+        let soon = self.now + pause + self.rng.span(heartbeat / 10, heartbeat + slack / 2);
         // `campaign_due` adds the slack to wait for slow votes, which are of no use now.
         self.election_due = self.election_due.min(soon - slack);
     }

@@ -90,6 +90,9 @@ synod_core::mutants! {
     /// After its leader's loss, a candidate that reaches no quorum raises its term with every
     /// heartbeat.
     RepeatsHopelessElection,
+    /// Without pre-votes, the loser of an election starts the next one before the winner's first
+    /// append can have arrived.
+    DeposesDistantWinner,
 }
 
 has_mutants!(Raft);

@@ -87,6 +87,7 @@ fn raft() {
         "keeps-slow-timeout",
         "gives-way-forever",
         "repeats-hopeless-election",
+        "deposes-distant-winner",
     ]);
 }
 

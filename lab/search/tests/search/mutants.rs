@@ -70,6 +70,7 @@ const RAFT: &[(&str, Reach)] = &[
     ("keeps-slow-timeout", LIVENESS),
     ("gives-way-forever", LIVENESS),
     ("repeats-hopeless-election", LIVENESS),
+    ("deposes-distant-winner", LIVENESS),
 ];
 
 const MULTIPAXOS: &[(&str, Reach)] = &[

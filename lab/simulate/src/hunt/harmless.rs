@@ -16,6 +16,9 @@ pub(super) fn reason(mutant: Mutant) -> Option<&'static str> {
         ("raft", "keeps-slow-timeout" | "gives-way-forever") => {
             "Liveness only. An election starts later, and no safety rule needs an election to start in time."
         }
+        ("raft", "deposes-distant-winner") => {
+            "Liveness only. An election starts sooner, and any replica may start one at any time."
+        }
         ("raft", "repeats-hopeless-election") => {
             "Liveness only. Elections start more often, and any replica may start one at any time."
         }

@@ -118,6 +118,7 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("raft", "counts-old-writes") => script!("raft", "replaced-entries"),
         ("raft", "keeps-slow-timeout") => script!("raft", "recovered-disk"),
         ("raft", "gives-way-forever") => script!("raft", "deaf-rival"),
+        ("raft", "deposes-distant-winner") => script!("raft", "distant-winner"),
         ("raft", "repeats-hopeless-election") => script!("raft", "lone-candidate"),
         ("multipaxos", "fills-gap-with-command") => golden!("multipaxos", "multipaxos/gap"),
         ("multipaxos", "accepts-below-promise") => script!("multipaxos", "accepts-below-promise"),
