@@ -20,6 +20,7 @@ use crate::mutants::Mutant;
 use crate::run::{BlockRun, RunLocation};
 use crate::segment::{self, Segment};
 use crate::values::Values;
+use crate::volume::Volume;
 use crate::{Files, Place, Rev, header};
 
 /// A repair frees each damaged file before it copies the next. Only small files, up to this size
@@ -125,7 +126,7 @@ impl Files {
         mutant!(RepairIgnoresRoom => return Extent::WholeFile);
         let volume = self.measure();
         let room = volume.rewritable_bytes();
-        let spare = room.saturating_sub(volume.reserve(&self.options));
+        let spare = self.spare_bytes(&volume);
         // The reserve is sized for one file, and is only lent: it must come back with that file.
         let is_first = size.unfreed == 0;
         let whole_room = if is_first && size.frees_file { room } else { spare };
@@ -135,12 +136,24 @@ impl Files {
             return Extent::WholeFile;
         }
         self.volume.lock().repair_needs_room |= size.frees_file;
-        if size.damaged <= spare.max(room / 4) {
-            // These copies free nothing, so they get only a part of the reserve.
+        if self.has_room_for_copies(size.damaged) {
             Extent::DamagedValues
         } else {
             Extent::LastCopies
         }
+    }
+
+    /// Whether so many bytes of damaged values may be written while their file stays. Such copies
+    /// free nothing, so they get only a part of the reserve.
+    #[must_use]
+    pub fn has_room_for_copies(&self, bytes: u64) -> bool {
+        let volume = self.measure();
+        bytes <= self.spare_bytes(&volume).max(volume.rewritable_bytes() / 4)
+    }
+
+    /// The bytes that may be written without touching the reserve.
+    fn spare_bytes(&self, volume: &Volume) -> u64 {
+        volume.rewritable_bytes().saturating_sub(volume.reserve(&self.options))
     }
 
     /// Frees the space of the damaged files that a repair has replaced, if the member waits for a

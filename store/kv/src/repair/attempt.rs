@@ -121,6 +121,12 @@ pub(super) struct Attempt {
     pub(super) unrepaired: Vec<(Rev, Option<Bytes>)>,
     /// Whether a value was found only in memory, where a restart would not find it again.
     pub(super) has_used_cache: bool,
+    /// Of the groups whose damaged values were left for lack of room, the bytes of the smallest.
+    deferred_bytes: Option<u64>,
+    /// Whether the volume had room for that group when the last file was finished.
+    has_room_again: bool,
+    /// Whether this is the second pass.
+    is_repeated: bool,
     pub(super) report: RepairReport,
 }
 
@@ -136,12 +142,34 @@ impl Attempt {
             rewritten: Vec::new(),
             unrepaired: Vec::new(),
             has_used_cache: false,
+            deferred_bytes: None,
+            has_room_again: false,
+            is_repeated: false,
             report: RepairReport::default(),
         }
     }
 
     pub(super) fn is_over(&self) -> bool {
         self.report.failure.is_some() || self.files.as_ref().is_some_and(VecDeque::is_empty)
+    }
+
+    /// Whether the log may have this member's only copy of a value that the attempt has left for
+    /// lack of room, and may yet write.
+    pub(super) fn needs_log(&self) -> bool {
+        !self.is_over() && (self.is_repeated || self.deferred_bytes.is_some())
+    }
+
+    /// Begins a second pass over `view`, if values that were left for lack of room fit by now.
+    /// Otherwise the snapshot after the attempt would drop the log before they are written.
+    pub(super) fn repeat_if_room_has_returned(&mut self, view: &View) {
+        if !self.has_room_again || self.is_repeated {
+            return;
+        }
+        let RepairReport { moved, silent, .. } = std::mem::take(&mut self.report);
+        let report = RepairReport { moved, silent, ..RepairReport::default() };
+        let has_used_cache = self.has_used_cache;
+        *self =
+            Attempt { report, has_used_cache, is_repeated: true, ..Attempt::new(view.clone(), 1) };
     }
 
     /// Continues with a file that has one of these values, unless a file is partly done. All later
@@ -248,6 +276,13 @@ impl Attempt {
         if !file.runs.is_empty() {
             self.files.get_or_insert_default().push_front(file);
         }
+        if let Some(bytes) = self.deferred_bytes
+            && self.is_over()
+            && self.report.failure.is_none()
+        {
+            let files = self.view.arena.values.files().expect("a run is in a file");
+            self.has_room_again = files.has_room_for_copies(bytes);
+        }
     }
 
     fn missing(&self) -> impl Iterator<Item = &DamagedValue> + Clone {
@@ -333,6 +368,9 @@ impl Attempt {
         // A file that only waits for the deletion of another one needs no operator.
         let is_stuck = extent < Extent::WholeFile && size.frees_file && size.unfreed == 0;
         self.report.lacks_room |= is_stuck || extent == Extent::LastCopies;
+        if extent == Extent::LastCopies {
+            self.deferred_bytes = Some(size.damaged.min(self.deferred_bytes.unwrap_or(u64::MAX)));
+        }
         let (_, file_bytes) = self.group[0].0.file();
         let mut from_file = Copier::waiting(Reader::salvaging());
         for (run, versions) in std::mem::take(&mut self.group) {

@@ -306,6 +306,8 @@ impl ValueRepair {
         for (rev, copy) in attempt.unrepaired.drain(..) {
             store.note_unrepaired(rev, copy);
         }
+        attempt.repeat_if_room_has_returned(store.view());
+        store.hold_log(attempt.needs_log());
         if !attempt.is_over() {
             attempt.prefer(store.awaited_values());
             self.run(Work::Read(attempt));

@@ -47,6 +47,8 @@ pub(super) struct Upkeep {
     /// The position at which compactions last left a small state. The log up to there is not worth
     /// its memory, and a few small writes a second would take hours to displace it.
     pub(super) emptied_at: Index,
+    /// See [`Store::hold_log`].
+    pub(super) holds_log: bool,
     pub(super) rounds: Rounds,
 }
 
@@ -220,6 +222,12 @@ impl Store {
         self.mvcc.view.arena.values.swap(rewritten);
         // The cached view still refers to the damaged file, although its revision may be current.
         self.frozen = std::sync::Weak::new();
+    }
+
+    /// Keeps snapshots from replacing the log, while a repair may still come back to values that it
+    /// has left in remnants.
+    pub(crate) fn hold_log(&mut self, is_held: bool) {
+        self.upkeep.holds_log = is_held;
     }
 
     /// Reads every long value from the disk, and checks it.

@@ -111,7 +111,7 @@ impl Tuning for Store {
         // The log may have the last intact copy of a damaged value, so a snapshot must not replace
         // it.
         mutant!(RepairDropsLog => return LogNeed::None);
-        self.values().log_need()
+        if self.upkeep.holds_log { LogNeed::LastCopy } else { self.values().log_need() }
     }
 
     fn refers_to_damage(&self, at: Index) -> bool {
