@@ -140,27 +140,16 @@ class Figures:
             rows.append([title, figure(ours), figure(theirs), ratio(ours, theirs), str(len(ours))])
         return rows
 
-    def operations_table(self, load: str) -> Table:
-        """One row for each operation, with its CPU time and the p99 of the puts beside it."""
-
-        def pair(title: str) -> list[list[float]]:
-            return [[value for run in self.runs(load, store) for value in run[title]] for store in STORES]
-
-        rows = [["CPU time, µs", *STORES, "ratio", "p99 beside it, ms: Synod", "etcd"]]
-        runs = self.runs(load, "Synod")
-        for title in runs[0] if runs else []:
-            operation, is_cpu, unit = title.partition(": cpu us")
-            if not is_cpu:
-                continue
-            ours, theirs = pair(title)
-            latencies = [figure([micros / 1e3 for micros in own]) for own in pair(f"{operation}: p99 us of puts beside it")]
-            rows.append([f"{operation},{unit}" if unit else operation, figure(ours), figure(theirs), ratio(ours, theirs), *latencies])
-        rows.append(["runs", *(str(len(self.runs(load, store))) for store in STORES), "", "", ""])
-        return rows
-
     def operation_ratios(self) -> str:
-        ratios = [row[3] for load in ("operations-100000", "operations-1000000") for row in self.operations_table(load)[1:-1]]
-        return figure([float(share) for share in ratios if share != "-"])
+        """Synod's share of etcd's CPU time, over all operations and both sizes."""
+        shares = []
+        for load in ("operations-100000", "operations-1000000"):
+            ours, theirs = (self.runs(load, store) for store in STORES)
+            for title in ours[0] if ours else []:
+                if ": cpu us" in title:
+                    own, other = (median(value for run in runs for value in run[title]) for runs in (ours, theirs))
+                    shares.append(own / other)
+        return figure(shares)
 
     def failover_table(self) -> Table:
         rows = [["the leader", "store", "median trial, ms", "worst trial, ms", "failed requests", "runs"]]
@@ -220,7 +209,6 @@ class Figures:
             "kube": self.beside_etcd("kube", [P50, P99, P99_BESIDE_LIST, CPU, LIST, MEMORY, WRITTEN, UNSENT, FAILED]),
             "nodes": self.side_by_side(NODES, [RATE, P50, P99, UNSENT, FAILED, LOST, MEMORY]),
             "peak": self.peak_table(),
-            "operations-100000": self.operations_table("operations-100000"),
             "2gb": self.beside_etcd("2gb", [MEMORY, MEMORY_RESTARTED, DISK, WRITTEN, RESTART, LIST, P99, UNSENT, FAILED]),
             "sizes": self.side_by_side(SIZES, [MEMORY, MEMORY_RESTARTED, DISK, RESTART, LIST, P99_BESIDE_LIST, UNSENT, FAILED]),
             "failover": self.failover_table(),
@@ -248,7 +236,7 @@ class Figures:
             "bench-sizes": f"With 30 GB a restart takes {self.cell('size-30', 'Synod', RESTART)} s, "
             f"and the member then has {self.cell('size-30', 'Synod', MEMORY_RESTARTED)} MiB of memory",
             "bench-peak": f"Puts from h2load: {self.both('h2load', RATE, 'a second')}",
-            "bench-operations": f"Synod needs {self.operation_ratios()} of etcd's CPU time, by [operation](loads.md#every-operation)",
+            "bench-operations": f"Synod needs {self.operation_ratios()} of etcd's CPU time, by [operation](../reference/benchmarks.md#every-operation-beside-etcd)",
             "bench-checker-peers": f"Synod needs {self.checker_ratios()}",
             "failover-table": f"When the leader is killed, the longest wait on Synod is {self.wait('kill', 'Synod')}. "
             f"On etcd it is {self.wait('kill', 'etcd')}",
