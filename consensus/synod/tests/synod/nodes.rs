@@ -112,8 +112,10 @@ async fn a_new_member_gets_the_state_and_the_sessions() {
     let nodes = site.start::<Raft>(|config| config.snapshot_bytes(1)).await;
     let first = nodes[0].new_client();
     assert_eq!(nodes[0].propose_once(first, Command::Push(1)).await, Ok(1));
-    assert_eq!(nodes[1].propose_once(first.next(), Command::Push(2)).await, Ok(2));
-    assert_eq!(nodes[2].propose_once(first.next(), Command::Push(2)).await, Ok(2));
+    let mut second = first;
+    second.advance();
+    assert_eq!(nodes[1].propose_once(second, Command::Push(2)).await, Ok(2));
+    assert_eq!(nodes[2].propose_once(second, Command::Push(2)).await, Ok(2));
     assert_eq!(nodes[2].propose_once(first, Command::Push(1)).await, Err(Error::Expired));
 
     assert_eq!(
@@ -138,7 +140,7 @@ async fn a_new_member_gets_the_state_and_the_sessions() {
     assert!(error.contains("belongs to node 4 at"), "{error}");
     // An added member's directory also opens with the list of founders.
     let new = Node::start(site.config(4), List::default()).await.unwrap();
-    assert_eq!(new.propose_once(first.next(), Command::Push(2)).await, Ok(2));
+    assert_eq!(new.propose_once(second, Command::Push(2)).await, Ok(2));
     assert_eq!(new.read(|list| list.0.clone()).await.unwrap(), [1, 2]);
 }
 
