@@ -63,8 +63,9 @@ impl Promises {
             return false;
         };
         if let Some((_, next)) = &self.accepted {
-            // Other members may know more about a view that includes them.
-            if next.members != view.members || ![view.primary, next.primary].contains(&Some(me)) {
+            // Other voters may know more about a view that includes them. Learners decide nothing.
+            let has_same_voters = next.members.voters == view.members.voters;
+            if !has_same_voters || ![view.primary, next.primary].contains(&Some(me)) {
                 return false;
             }
             // The accepted view may be decided already.

@@ -190,6 +190,15 @@ fn a_repair_uses_new_room_before_it_drops_the_log() {
     assert_eq!(outcome.violation, None);
 }
 
+/// The asynchronous primary of a pair loses the end of its log while it adds a learner. A change of
+/// what seeds draw makes this an ordinary seed.
+#[test]
+fn a_pair_repairs_its_primary_during_a_change_of_learners() {
+    let options = crate::run_options("all", 15);
+    let outcome = BACKUP.run(70_001_621, &options, Recorder::default()).expect("it was drawn");
+    assert_eq!(outcome.violation, None);
+}
+
 /// A leader that cannot send its state keeps its entries for the peers that lag. A change of what
 /// seeds draw makes this an ordinary seed.
 #[test]
