@@ -8,7 +8,7 @@ use synod_sim::family::Finality;
 use synod_sim::faults::{FaultKind, FaultSet};
 use synod_sim::swarm::RunOptions;
 use synod_sim::trace::Recorder;
-use synod_store_sim::protocols::{MULTIPAXOS, RAFT, Simulator, World};
+use synod_store_sim::protocols::{BACKUP, MULTIPAXOS, RAFT, Simulator, World};
 
 const MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
