@@ -28,6 +28,9 @@ synod_core::thread_mutants! {
     BatchSkipsRepair,
     /// A repair copies all damaged files whatever the room, and keeps the log until it succeeds.
     RepairIgnoresRoom,
+    /// A repair lets a snapshot replace the log, although the values that it had left for lack of
+    /// room fit by now.
+    RepairForgetsDeferred,
     /// Files that could not be rewritten right after a compaction stay as they are.
     ReclaimsOnce,
     /// The deletion of an empty file counts as freed space, so that failing snapshots follow each

@@ -226,3 +226,38 @@ fn infer(me: NodeId, own: &Bytes, peers: &PeerPromises) -> Result<Inference, &'s
     }
     Ok(Inference { promises: own.to_bytes(), sources })
 }
+
+#[cfg(test)]
+mod tests {
+    use synod_core::Members;
+
+    use super::*;
+
+    /// The damaged primary of an asynchronous pair asks its backup, which has accepted a next view.
+    #[test]
+    fn only_a_change_of_voters_delays_the_repair_of_a_pair() {
+        let [primary, backup, new] = [1, 2, 3].map(NodeId);
+        let pair = Members::of([primary, backup]);
+        let view = View {
+            number: ViewNumber(1),
+            primary: Some(primary),
+            backups: [backup].into(),
+            replication: Replication::Async,
+            ..View::initial(&pair)
+        };
+        let infer_during_change_to = |members: Members| {
+            let next = View { number: ViewNumber(2), members: members.into(), ..view.clone() };
+            let promised = Ballot { round: 1, node: primary };
+            let accepted = Some((promised, next.into()));
+            let promises = Promises { view: Some(view.clone().into()), promised, accepted };
+            let inference = infer(primary, &Bytes::new(), &[(backup, promises.to_bytes())]).ok()?;
+            Promises::read(&inference.promises).view
+        };
+
+        let with_learner = Members { learners: [new].into(), ..pair };
+        let decided = infer_during_change_to(with_learner.clone()).unwrap();
+        assert_eq!((decided.number, decided.loss), (ViewNumber(3), ViewNumber(3)));
+        assert_eq!(*decided.members, with_learner);
+        assert_eq!(infer_during_change_to(Members::of([primary, backup, new])), None);
+    }
+}

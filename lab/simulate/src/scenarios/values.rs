@@ -4,7 +4,11 @@ use std::io::ErrorKind;
 use std::ops::Range;
 use std::sync::Arc;
 
-use synod_core::{Index, NodeId, Rng};
+use synod_core::repair::LogNeed;
+use synod_core::{Audience, Index, NodeId, Rng, Time, Tuning as _, Wire as _};
+use synod_kv::Store;
+use synod_kv::op::{Op, Put};
+use synod_kv::repair::{Effect, ValueMessage, ValueRepair};
 use synod_kv::values::{Files, Options, Reader, Rev, Values};
 use synod_sim::faults::{Fault, FaultKind};
 use synod_store_sim::protocols::{RAFT, World};
@@ -78,16 +82,19 @@ fn value(seed: u64, main: i64) -> Vec<u8> {
     (0..VALUE_BYTES).map(|_| rng.next_u64() as u8).collect()
 }
 
-/// Files in which the scrub has found a flipped bit in one of every `step` values.
-fn damaged_values(seed: u64, step: usize) -> (SimDisk, Arc<Files>, Values) {
-    let disk = SimDisk::new(seed);
-    let options = Options { run_bytes: 2000, segment_bytes: 20_000, ..Options::default() };
-    let files = Files::open(Arc::new(disk.clone()), options).expect("an empty disk");
-    let mut values = Values::new(Some(files.clone()));
-    for main in 1..=COUNT {
-        values.push(rev(main), &value(seed, main));
-        values.seal().expect("the disk has no limit yet");
-    }
+fn small_files(disk: &SimDisk) -> Arc<Files> {
+    let options = Options {
+        run_bytes: 2000,
+        segment_bytes: 20_000,
+        unsealed_bytes_max: 0,
+        cache_bytes: 0,
+        ..Options::default()
+    };
+    Files::open(Arc::new(disk.clone()), options).expect("an empty disk")
+}
+
+/// Flips a bit in one of every `step` blocks, and lets the scrub find them.
+fn damage(disk: &SimDisk, values: &Values, step: usize) {
     for (file, range, _) in values.blocks().step_by(step) {
         disk.flip(&file, range.start as usize * 8);
     }
@@ -95,6 +102,18 @@ fn damaged_values(seed: u64, step: usize) -> (SimDisk, Arc<Files>, Values) {
     while let Some((number, _)) = values.scrub(scrubbed, &mut |_| true) {
         scrubbed = number;
     }
+}
+
+/// Files with that damage.
+fn damaged_values(seed: u64, step: usize) -> (SimDisk, Arc<Files>, Values) {
+    let disk = SimDisk::new(seed);
+    let files = small_files(&disk);
+    let mut values = Values::new(Some(files.clone()));
+    for main in 1..=COUNT {
+        values.push(rev(main), &value(seed, main));
+        values.seal().expect("the disk has no limit yet");
+    }
+    damage(&disk, &values, step);
     (disk, files, values)
 }
 
@@ -137,4 +156,49 @@ pub(crate) fn transfer_beside_replaced_files(seed: u64, _: Option<&str>) -> RunR
     }
     disk.limit_data_volume(COUNT as u64 * VALUE_BYTES / 4);
     receive(seed, &files, COUNT * 3 / 2)
+}
+
+fn filled_store(seed: u64, disk: &SimDisk) -> Store {
+    let mut store = Store::new();
+    store.keep_values_in(small_files(disk));
+    for main in 1..=COUNT {
+        let (key, value) = (main.to_string().into(), value(seed, main).into());
+        store.apply_op(&Op::Put(Put { key, value, ..Put::default() }), NodeId(1), Audience::None);
+    }
+    store
+}
+
+/// A volume is full while its first damaged file is repaired, and has room for the later ones.
+/// Until the first one's values are written, the log may have the member's only copy.
+pub(crate) fn room_returns_during_repair(seed: u64, _: Option<&str>) -> RunResult {
+    let (disk, peer) = (SimDisk::new(seed), filled_store(seed, &SimDisk::new(seed)));
+    let mut store = filled_store(seed, &disk);
+    damage(&disk, store.values(), 7);
+    disk.limit_data_volume(0);
+
+    let mut repair = ValueRepair::new(TIMEOUT);
+    repair.tick(Time(1), &store, &[NodeId(2)]);
+    let mut requests = 0;
+    loop {
+        match repair.next_effect().expect("an attempt ends with a report") {
+            Effect::Run(job) => repair.finished(Time(1), &mut store, job.run()),
+            Effect::Send(to, request) => {
+                requests += 1;
+                if requests == 2 {
+                    disk.set_capacity(u64::MAX);
+                }
+                let Ok(ValueMessage::Fetch(wanted)) = ValueMessage::decode_all(request) else {
+                    unreachable!("the peer asks for nothing");
+                };
+                let copies = peer.view().supply(&wanted).to_bytes();
+                repair.receive(Time(1), &mut store, to, copies).expect("a store has encoded it");
+            }
+            Effect::Report(_) if !store.values().has_damage() => return Ok(()),
+            Effect::Report(_) => return Err("a repair uses the room that it has"),
+            Effect::DamageFound | Effect::RewriteFiles => {}
+        }
+        if store.values().has_damage() && store.log_need() != LogNeed::LastCopy {
+            return Err("the log is kept until its values are written");
+        }
+    }
 }

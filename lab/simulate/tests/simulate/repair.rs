@@ -181,24 +181,6 @@ fn rare_combinations_heal() {
     }
 }
 
-/// A volume has room again in the middle of a repair, and the only peer is then cut off. A change of
-/// what seeds draw makes this an ordinary seed.
-#[test]
-fn a_repair_uses_new_room_before_it_drops_the_log() {
-    let options = RunOptions { has_witness: true, ..crate::run_options("all", 15) };
-    let outcome = RAFT.run(70_005_705, &options, Recorder::default()).expect("it was drawn");
-    assert_eq!(outcome.violation, None);
-}
-
-/// The asynchronous primary of a pair loses the end of its log while it adds a learner. A change of
-/// what seeds draw makes this an ordinary seed.
-#[test]
-fn a_pair_repairs_its_primary_during_a_change_of_learners() {
-    let options = crate::run_options("all", 15);
-    let outcome = BACKUP.run(70_001_621, &options, Recorder::default()).expect("it was drawn");
-    assert_eq!(outcome.violation, None);
-}
-
 /// A leader that cannot send its state keeps its entries for the peers that lag. A change of what
 /// seeds draw makes this an ordinary seed.
 #[test]

@@ -371,6 +371,7 @@ impl Attempt {
         if extent == Extent::LastCopies {
             self.deferred_bytes = Some(size.damaged.min(self.deferred_bytes.unwrap_or(u64::MAX)));
         }
+        mutant!(RepairForgetsDeferred => self.deferred_bytes = None);
         let (_, file_bytes) = self.group[0].0.file();
         let mut from_file = Copier::waiting(Reader::salvaging());
         for (run, versions) in std::mem::take(&mut self.group) {
