@@ -110,7 +110,10 @@ fn a_forgotten_certificate() {
         "All 3 members serve, but the peer certificate of m2 is refused by m0, m1\n",
         1,
     );
-    assert!(await_fault(&cluster, "certificate-refused", "m2").contains("unknown CA"));
+    // m2 may report the refusals first, but only those who refuse know the cause.
+    until("the cause", || {
+        await_fault(&cluster, "certificate-refused", "m2").contains("unknown CA")
+    });
     cluster.members[0].await_log("the peer certificate of m2 is refused by m0");
     let (status, said) = cluster.members[2].run_to_the_end("--check");
     assert!(!status.success() && said.contains("would refuse this member"), "{said}");
