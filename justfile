@@ -62,7 +62,7 @@ sqlite *flags:
 fuzz target seconds="60":
     tools/fuzz/run {{seconds}} {{target}}
 
-# Record what etcdctl prints, for the comparison in the tests; `programs` is a directory with etcd and etcdctl 3.7.4.
+# Record what etcdctl prints, for the comparison in the tests; `programs` is a directory with etcd and etcdctl 3.7.5.
 record-etcdctl programs:
     SYNOD_UPDATE=1 SYNOD_ETCD="$(realpath {{programs}})" cargo test --workspace --test cli as_etcdctl::comparison::the_record_is_etcdctls -- --ignored
 

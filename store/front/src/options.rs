@@ -38,7 +38,7 @@ pub struct Options {
 }
 
 /// The newest etcd release whose client-visible behaviour is implemented completely.
-pub const ETCD_VERSION: &str = "3.7.4";
+pub const ETCD_VERSION: &str = "3.7.5";
 
 /// The budget for clients' buffers without a memory limit.
 const BUFFER_BYTES_MAX: usize = 512 << 20;

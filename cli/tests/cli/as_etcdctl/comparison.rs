@@ -1,4 +1,4 @@
-//! Synod under the name `etcdctl`, compared with the recorded output of etcdctl 3.7.4.
+//! Synod under the name `etcdctl`, compared with the recorded output of etcdctl 3.7.5.
 //!
 //! The files are in `tests/data/etcd/etcdctl/`: `script.txt` has the command lines, `recorded.jsonl`
 //! and `commands.txt` are written by `just record-etcdctl`, and `differences.txt` lists the
