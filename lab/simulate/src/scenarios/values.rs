@@ -7,17 +7,16 @@ use std::sync::Arc;
 use synod_core::repair::LogNeed;
 use synod_core::{Audience, Index, NodeId, Rng, Time, Tuning as _, Wire as _};
 use synod_kv::Store;
-use synod_kv::op::{Op, Put};
+use synod_kv::op::{DeleteRange, Op, Put};
 use synod_kv::repair::{Effect, ValueMessage, ValueRepair};
 use synod_kv::values::{Files, Options, Reader, Rev, Values};
-use synod_sim::faults::{Fault, FaultKind};
 use synod_store_sim::protocols::{RAFT, World};
 use synod_store_sim::store::Ask;
 use synod_wal::Disk as _;
 use synod_wal::sim_disk::{Call, SimDisk};
 
 use super::RunResult;
-use super::cluster::{MILLISECOND, TIMEOUT, ask, conclude, plan, schedule, start, verdict};
+use super::cluster::{MILLISECOND, TIMEOUT, ask, plan, start, verdict};
 
 fn overwrite(world: &mut World, at: NodeId, values: Range<u64>) {
     for value in values {
@@ -25,26 +24,6 @@ fn overwrite(world: &mut World, at: NodeId, values: Range<u64>) {
         ask(world, at, Ask::Put { key: 0, value: (1 << 32) + value, lease: 0 });
         world.run_for(MILLISECOND * 5);
     }
-}
-
-/// A compaction removes damaged values during their repair, and a snapshot then replaces the log
-/// that had them.
-pub(crate) fn compaction_during_repair(seed: u64, mutant: Option<&str>) -> RunResult {
-    let mut plan = plan(RAFT, seed, mutant, &[]);
-    plan.snapshot_every = 50;
-    schedule(
-        &mut plan,
-        TIMEOUT,
-        FaultKind::ReadError,
-        Fault::ReadError { draw: seed, down: TIMEOUT },
-    );
-    let (mut world, [leader, ..]) = start(RAFT, seed, plan);
-    overwrite(&mut world, leader, 0..30);
-    world.run_for(TIMEOUT + MILLISECOND * 60);
-    overwrite(&mut world, leader, 30..35);
-    ask(&mut world, leader, Ask::Compact { revision: 35 });
-    overwrite(&mut world, leader, 35..60);
-    conclude(world)
 }
 
 /// A member has files that only its last snapshot needs, and cannot write the values of a new one.
@@ -166,6 +145,27 @@ fn filled_store(seed: u64, disk: &SimDisk) -> Store {
         store.apply_op(&Op::Put(Put { key, value, ..Put::default() }), NodeId(1), Audience::None);
     }
     store
+}
+
+/// A compaction removes damaged values during their repair, so that no copy of them is left.
+pub(crate) fn compaction_during_repair(seed: u64, _: Option<&str>) -> RunResult {
+    let disk = SimDisk::new(seed);
+    let mut store = filled_store(seed, &disk);
+    damage(&disk, store.values(), 30);
+    let mut repair = ValueRepair::new(TIMEOUT);
+    repair.tick(Time(1), &store, &[]);
+
+    let all = DeleteRange { key: "0".into(), range_end: "a".into(), prev_kv: false };
+    store.apply_op(&Op::DeleteRange(all), NodeId(1), Audience::None);
+    store.apply_op(&Op::Compact { revision: store.revision() }, NodeId(1), Audience::None);
+    loop {
+        match repair.next_effect().expect("an attempt ends with a report") {
+            Effect::Run(job) => repair.finished(Time(1), &mut store, job.run()),
+            Effect::Report(report) if report.missing == 0 => return Ok(()),
+            Effect::Report(_) => return Err("a compacted value is no loss"),
+            Effect::Send(..) | Effect::DamageFound | Effect::RewriteFiles => {}
+        }
+    }
 }
 
 /// A volume is full while its first damaged file is repaired, and has room for the later ones.
