@@ -85,6 +85,7 @@ fn agree(cluster: &Cluster) {
 fn boot_without_volume(cluster: &Cluster, volume: &Path) {
     cluster.kill_all();
     fs::rename(&cluster.members[0].data, volume).expect("moved");
+    super::forget_machine_record(&cluster.members[0]);
     cluster.members[0].start();
     put(cluster, 0, "stray");
     identity(&cluster.members[0]);

@@ -20,13 +20,14 @@ mod spellings;
 mod volumes;
 mod witness;
 
+use std::path::Path;
 use std::{fs, thread};
 
 use serde_json::{Value, json};
 use synod_front::contract::{Call, Level};
 use synod_member::protocol::{Chosen, PROTOCOLS, ServedProtocol};
 
-use crate::common::{CallError, Cluster, base64, eventually, free_ports, until};
+use crate::common::{CallError, Cluster, Member, base64, eventually, free_ports, until};
 
 const LEADER_BASED: [&str; 3] = ["raft", "multipaxos", "primary-backup"];
 
@@ -95,6 +96,21 @@ fn id_of(cluster: &Cluster, asked: usize, member: usize) -> String {
     let at = url(cluster, member);
     let found = list(cluster, asked).into_iter().find(|it| it["peerURLs"][0] == at);
     found.expect("it is in the list")["ID"].as_str().expect("an id").to_owned()
+}
+
+/// Deletes what a stopped member's machine remembers of its cluster. In these tests only a member
+/// with TLS has such a record, beside its key.
+fn forget_machine_record(member: &Member) {
+    let flags = member.flags();
+    let Some(key) = flags.iter().find_map(|flag| flag.strip_prefix("--peer-key-file=")) else {
+        return;
+    };
+    for entry in fs::read_dir(Path::new(key).parent().expect("a directory")).expect("listed") {
+        let file = entry.expect("an entry").path();
+        if file.extension().is_some_and(|end| end == "json") {
+            fs::remove_file(file).expect("removed");
+        }
+    }
 }
 
 fn put(cluster: &Cluster, member: usize, key: &str) {

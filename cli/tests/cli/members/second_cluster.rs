@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use serde_json::json;
 
 use super::{call, holds, id_of, put, url};
-use crate::common::{Cluster, Member, eventually, until};
+use crate::common::{Cluster, Member, Profile, eventually, until};
 
 const CONFLICTS: &str = "synod_history_conflicts_total";
 const SERVES_ANOTHER: &str = "of --initial-cluster serves another cluster";
@@ -116,6 +116,7 @@ fn a_replaced_founder_does_not_found_beside_its_restored_cluster() {
 fn a_replaced_founder_that_has_founded_raises_the_alert() {
     let cluster = restored_cluster_with_replaced_founder();
     cluster.kill_all();
+    super::forget_machine_record(&cluster.members[0]);
     cluster.members[0].start();
     put(&cluster, 0, "stray");
     cluster.start_all();
@@ -148,11 +149,25 @@ fn empty_founders_do_not_found_beside_a_restored_member() {
     assert!(said.contains("start it with --initial-cluster-state=existing"), "{said}");
 }
 
-/// Of the members that were each restored alone, only the first serves. The restore command in
-/// their logs makes one cluster of them.
+/// Over slow links, two members that were each restored alone meet only after both have started.
+/// Either of them may then be the one that stops.
+#[test]
+fn of_two_members_that_were_each_restored_alone_one_stops() {
+    let cluster = Cluster::start(2, &[]);
+    let file = cluster.save_snapshot();
+    cluster.members.iter().for_each(|member| restore(member, &file, &[]));
+    cluster.start_all();
+    let stopped = eventually("one of them exits", || {
+        cluster.members.iter().find(|member| member.take_exit().is_some())
+    });
+    assert!(stopped.log().contains(SERVES_ANOTHER), "{}", stopped.log());
+}
+
+/// Where answers come at once, only the first of them serves. The restore command in their logs
+/// makes one cluster of them.
 #[test]
 fn members_that_were_each_restored_alone_do_not_serve_together() {
-    let cluster = Cluster::start(3, &[]);
+    let cluster = Cluster::start_in(Profile::Loopback, 3, &[]);
     put(&cluster, 0, "before");
     let file = cluster.save_snapshot();
     cluster.members.iter().for_each(|member| restore(member, &file, &[]));
