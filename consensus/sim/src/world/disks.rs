@@ -43,6 +43,7 @@ impl<S: Subject> World<S> {
         if !running.storage.has_log_work() || running.waits_for_room {
             return;
         }
+        let before = running.storage.kept();
         let step = running.storage.start_log();
         node.kept = running.storage.kept();
         match step {
@@ -56,7 +57,10 @@ impl<S: Subject> World<S> {
                 running.waits_for_room = true;
                 self.events.push(now + self.plan.election / 10, Event::LogRetry { node: id, life });
             }
-            Err(error) => self.disk_failed(id, &error),
+            Err(error) => {
+                node.kept.keep_replacement_of(before);
+                self.disk_failed(id, &error);
+            }
         }
     }
 

@@ -117,6 +117,12 @@ impl DurableLog {
             _ => self,
         }
     }
+
+    /// For a step that has failed. It may have written the checkpoint already, so only the state
+    /// `before` it still shows the sequence number at which the new log begins.
+    pub(crate) fn keep_replacement_of(&mut self, before: DurableLog) {
+        self.replacement = before.replacement;
+    }
 }
 
 /// A queued checkpoint that replaces the whole log.

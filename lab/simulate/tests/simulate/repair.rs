@@ -181,6 +181,15 @@ fn rare_combinations_heal() {
     }
 }
 
+/// A repair replaces the log as soon as the disk has room, and then fails to write the outline. The
+/// next start finds the new, shorter log. A change of what seeds draw makes this an ordinary seed.
+#[test]
+fn a_failed_step_may_have_replaced_the_log() {
+    let options = crate::run_options("all", 15);
+    let outcome = MULTIPAXOS.run(70_008_967, &options, Recorder::default()).expect("it was drawn");
+    assert_eq!(outcome.violation, None);
+}
+
 /// A leader that cannot send its state keeps its entries for the peers that lag. A change of what
 /// seeds draw makes this an ordinary seed.
 #[test]
