@@ -31,6 +31,9 @@ synod_core::thread_mutants! {
     /// A repair lets a snapshot replace the log, although the values that it had left for lack of
     /// room fit by now.
     RepairForgetsDeferred,
+    /// A repair borrows the reserve for one file, although others need room before a snapshot can
+    /// return it.
+    RepairBorrowsEarly,
     /// Files that could not be rewritten right after a compaction stay as they are.
     ReclaimsOnce,
     /// The deletion of an empty file counts as freed space, so that failing snapshots follow each

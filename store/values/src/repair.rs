@@ -105,6 +105,9 @@ pub struct RepairSize {
     pub frees_file: bool,
     /// The [`Values::unfreed_bytes`], with the files that this repair has emptied.
     pub unfreed: u64,
+    /// Whether other files wait for their first repair. The snapshot that frees this file comes only
+    /// after their last copies, which may need any amount of room.
+    pub is_snapshot_delayed: bool,
 }
 
 /// How much of a damaged file a repair writes again.
@@ -129,7 +132,9 @@ impl Files {
         let spare = self.spare_bytes(&volume);
         // The reserve is sized for one file, and is only lent: it must come back with that file.
         let is_first = size.unfreed == 0;
-        let whole_room = if is_first && size.frees_file { room } else { spare };
+        let comes_back = size.frees_file && !size.is_snapshot_delayed;
+        mutant!(RepairBorrowsEarly => let comes_back = size.frees_file);
+        let whole_room = if is_first && comes_back { room } else { spare };
         let is_its_turn = is_first || size.unfreed + size.needed <= UNFREED_BYTES_MAX;
         if size.needed == 0 || (is_its_turn && size.needed <= whole_room) {
             self.volume.lock().borrowed_bytes += size.needed;

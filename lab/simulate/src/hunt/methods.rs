@@ -84,6 +84,7 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("node", "timeout-forgets-address") => scenario!(members::addition_times_out),
         ("store", "repair-misses-compacted") => scenario!(values::compaction_during_repair),
         ("store", "repair-forgets-deferred") => scenario!(values::room_returns_during_repair),
+        ("store", "repair-borrows-early") => scenario!(values::repair_within_the_reserve),
         ("store", "reuses-no-damaged-file") => scenario!(values::transfer_beside_damaged_files),
         ("store", "replaced-files-await-snapshot") => {
             scenario!(values::transfer_beside_replaced_files)

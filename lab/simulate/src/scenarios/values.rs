@@ -8,12 +8,12 @@ use synod_core::repair::LogNeed;
 use synod_core::{Audience, Index, NodeId, Rng, Time, Tuning as _, Wire as _};
 use synod_kv::Store;
 use synod_kv::op::{DeleteRange, Op, Put};
-use synod_kv::repair::{Effect, ValueMessage, ValueRepair};
+use synod_kv::repair::{Effect, RepairReport, ValueMessage, ValueRepair};
 use synod_kv::values::{Files, Options, Reader, Rev, Values};
 use synod_store_sim::protocols::{RAFT, World};
 use synod_store_sim::store::Ask;
-use synod_wal::Disk as _;
 use synod_wal::sim_disk::{Call, SimDisk};
+use synod_wal::{Disk as _, Identity, Log, LogOptions};
 
 use super::RunResult;
 use super::cluster::{MILLISECOND, TIMEOUT, ask, plan, start, verdict};
@@ -137,14 +137,36 @@ pub(crate) fn transfer_beside_replaced_files(seed: u64, _: Option<&str>) -> RunR
     receive(seed, &files, COUNT * 3 / 2)
 }
 
+fn puts(seed: u64) -> impl Iterator<Item = Op> {
+    (1..=COUNT).map(move |main| {
+        let (key, value) = (main.to_string().into(), value(seed, main).into());
+        Op::Put(Put { key, value, ..Put::default() })
+    })
+}
+
 fn filled_store(seed: u64, disk: &SimDisk) -> Store {
     let mut store = Store::new();
     store.keep_values_in(small_files(disk));
-    for main in 1..=COUNT {
-        let (key, value) = (main.to_string().into(), value(seed, main).into());
-        store.apply_op(&Op::Put(Put { key, value, ..Put::default() }), NodeId(1), Audience::None);
+    for put in puts(seed) {
+        store.apply_op(&put, NodeId(1), Audience::None);
     }
     store
+}
+
+/// One attempt of a member without peers. The `commands` are applied after it has begun.
+fn repair_alone(store: &mut Store, commands: &[Op]) -> RepairReport {
+    let mut repair = ValueRepair::new(TIMEOUT);
+    repair.tick(Time(1), store, &[]);
+    for command in commands {
+        store.apply_op(command, NodeId(1), Audience::None);
+    }
+    loop {
+        match repair.next_effect().expect("an attempt ends with a report") {
+            Effect::Run(job) => repair.finished(Time(1), store, job.run()),
+            Effect::Report(report) => return report,
+            Effect::Send(..) | Effect::DamageFound | Effect::RewriteFiles => {}
+        }
+    }
 }
 
 /// A compaction removes damaged values during their repair, so that no copy of them is left.
@@ -152,19 +174,31 @@ pub(crate) fn compaction_during_repair(seed: u64, _: Option<&str>) -> RunResult 
     let disk = SimDisk::new(seed);
     let mut store = filled_store(seed, &disk);
     damage(&disk, store.values(), 30);
-    let mut repair = ValueRepair::new(TIMEOUT);
-    repair.tick(Time(1), &store, &[]);
-
     let all = DeleteRange { key: "0".into(), range_end: "a".into(), prev_kv: false };
-    store.apply_op(&Op::DeleteRange(all), NodeId(1), Audience::None);
-    store.apply_op(&Op::Compact { revision: store.revision() }, NodeId(1), Audience::None);
-    loop {
-        match repair.next_effect().expect("an attempt ends with a report") {
-            Effect::Run(job) => repair.finished(Time(1), &mut store, job.run()),
-            Effect::Report(report) if report.missing == 0 => return Ok(()),
-            Effect::Report(_) => return Err("a compacted value is no loss"),
-            Effect::Send(..) | Effect::DamageFound | Effect::RewriteFiles => {}
-        }
+    let commands = [Op::DeleteRange(all), Op::Compact { revision: store.revision() + 1 }];
+    match repair_alone(&mut store, &commands).missing {
+        0 => Ok(()),
+        _ => Err("a compacted value is no loss"),
+    }
+}
+
+/// Only the log has the damaged third of each file. The volume has room for those values, but not
+/// also for the rest of one file.
+pub(crate) fn repair_within_the_reserve(seed: u64, _: Option<&str>) -> RunResult {
+    let disk = SimDisk::new(seed);
+    let mut store = filled_store(seed, &disk);
+    let identity = Identity { cluster: 1, node: NodeId(1) };
+    let (mut log, _) = Log::open(Arc::new(disk.clone()), identity, LogOptions::default())
+        .expect("the disk has no log yet");
+    puts(seed).try_for_each(|put| log.append(&put)).expect("the disk has no limit yet");
+    log.sync().expect("the disk has no limit yet");
+    damage(&disk, store.values(), 3);
+    disk.limit_data_volume(COUNT as u64 * VALUE_BYTES * 2 / 5);
+    let report = repair_alone(&mut store, &[]);
+    if report.missing == 0 && store.log_need() != LogNeed::LastCopy {
+        Ok(())
+    } else {
+        Err("a repair keeps room for the last copies")
     }
 }
 

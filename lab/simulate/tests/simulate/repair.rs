@@ -190,6 +190,15 @@ fn a_failed_step_may_have_replaced_the_log() {
     assert_eq!(outcome.violation, None);
 }
 
+/// On a nearly full volume, other files need room for their last copies before a snapshot can free
+/// the first one. A change of what seeds draw makes this an ordinary seed.
+#[test]
+fn a_repair_keeps_the_reserve_for_the_last_copies() {
+    let options = crate::run_options("combined-damage", 15);
+    let outcome = BACKUP.run(70_009_554, &options, Recorder::default()).expect("it was drawn");
+    assert_eq!(outcome.violation, None);
+}
+
 /// A leader that cannot send its state keeps its entries for the peers that lag. A change of what
 /// seeds draw makes this an ordinary seed.
 #[test]

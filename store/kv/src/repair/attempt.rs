@@ -343,11 +343,13 @@ impl Attempt {
 
     /// The room that the rest of `file` needs, from this group on.
     fn size(&self, file: &DamagedFile) -> RepairSize {
+        let mut later_runs = self.files.iter().flatten().flat_map(|file| &file.runs);
         let mut size = RepairSize {
             needed: 0,
             damaged: 0,
             frees_file: !file.is_pinned && self.missing().next().is_none(),
             unfreed: self.unfreed_bytes,
+            is_snapshot_delayed: later_runs.any(|(run, _)| !run.is_remnant()),
         };
         for (run, versions) in self.group.iter().chain(&file.runs) {
             let records = || versions.iter().map(|at| self.view.arena.record(*at));
@@ -365,8 +367,9 @@ impl Attempt {
         let size = self.size(file);
         let arena = &self.view.arena;
         let extent = arena.values.files().expect("a run is in a file").plan_repair(size);
-        // A file that only waits for the deletion of another one needs no operator.
-        let is_stuck = extent < Extent::WholeFile && size.frees_file && size.unfreed == 0;
+        // A file that only waits for the repair or the deletion of another one needs no operator.
+        let has_its_turn = size.unfreed == 0 && !size.is_snapshot_delayed;
+        let is_stuck = extent < Extent::WholeFile && size.frees_file && has_its_turn;
         self.report.lacks_room |= is_stuck || extent == Extent::LastCopies;
         if extent == Extent::LastCopies {
             self.deferred_bytes = Some(size.damaged.min(self.deferred_bytes.unwrap_or(u64::MAX)));
