@@ -5,7 +5,7 @@
 //! continues as a new process.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use synod_core::{CommandId, NodeId, Rng, Time, Vector};
@@ -47,8 +47,8 @@ pub struct Clients<S: Subject> {
     pub records: Vec<RecordOf<S>>,
     /// The index in `records` of each acknowledged command, where decisions can be revoked.
     pub(crate) revocable: BTreeMap<CommandId, usize>,
-    /// The indexes in `records` of the commands that a failover has lost.
-    pub(crate) revoked: Vec<usize>,
+    /// The indexes in `records` of the commands that a failover has lost, if only for a while.
+    pub(crate) revoked: BTreeSet<usize>,
     /// What happens to sessions at another replica.
     pub roaming: Roaming,
     /// The source of all random choices of clients.
@@ -67,7 +67,7 @@ impl<S: Subject> Clients<S> {
             clients: Vec::new(),
             records: Vec::new(),
             revocable: BTreeMap::new(),
-            revoked: Vec::new(),
+            revoked: BTreeSet::new(),
             roaming: Roaming::AsItself,
             rng: rng.fork(),
             processes: 0,
@@ -152,6 +152,12 @@ impl<S: Subject> Clients<S> {
     pub(crate) fn note_revocable(&mut self, (client, turn): (usize, u64), command: CommandId) {
         let client = &self.clients[client];
         self.revocable.extend(client.open.filter(|_| client.turn == turn).map(|at| (command, at)));
+    }
+
+    /// Notes that a failover has lost the acknowledged commands that are not among the `applied`.
+    pub(crate) fn note_loss(&mut self, applied: &BTreeSet<CommandId>) {
+        let lost = self.revocable.iter().filter(|(command, _)| !applied.contains(command));
+        self.revoked.extend(lost.map(|(_, at)| at));
     }
 
     /// The history to judge. A revoked write was visible for a while, as one of unknown outcome may

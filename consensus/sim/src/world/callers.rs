@@ -256,7 +256,16 @@ impl<S: Subject> World<S> {
     pub(super) fn serve(&mut self, id: NodeId, (client, turn): (usize, u64)) {
         let Some(ask) = self.clients.waiting(client, turn) else { return };
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return };
-        self.end_operation(client, Ended::Said(S::serve(&running.replica().machine().inner, ask)));
+        let replica = running.replica();
+        let reply = S::serve(&replica.machine().inner, ask);
+        // A second failover may bring back what the first has lost, so the final state does not
+        // show every write that this read can miss.
+        if let Some(applied) = &replica.machine().seen
+            && self.plan.family.admits_loss(replica.protocol())
+        {
+            self.clients.note_loss(applied);
+        }
+        self.end_operation(client, Ended::Said(reply));
     }
 
     /// Passes a member's answer to its client, if the client still waits. The answer to an

@@ -112,3 +112,12 @@ fn the_operator_never_adds_a_removed_member_again() {
     assert_eq!(view(&world, NodeId(7)), view(&world, primary));
     assert_eq!(world.judge().violation, None);
 }
+
+/// A client misses a lost write, which returns when its primary takes over again. A change of what
+/// seeds draw makes this an ordinary seed.
+#[test]
+fn a_lost_write_may_return() {
+    let options = crate::run_options("all", 15);
+    let outcome = BACKUP.run(70_008_390, &options, Recorder::default()).expect("it was drawn");
+    assert_eq!(outcome.violation, None);
+}
