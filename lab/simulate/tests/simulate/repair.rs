@@ -8,7 +8,7 @@ use synod_sim::family::Finality;
 use synod_sim::faults::{FaultKind, FaultSet};
 use synod_sim::swarm::RunOptions;
 use synod_sim::trace::Recorder;
-use synod_store_sim::protocols::{BACKUP, MULTIPAXOS, RAFT, Simulator, World};
+use synod_store_sim::protocols::{BACKUP, MULTIPAXOS, PBFT, RAFT, Simulator, World};
 
 const MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -196,6 +196,15 @@ fn a_failed_step_may_have_replaced_the_log() {
 fn a_repair_keeps_the_reserve_for_the_last_copies() {
     let options = crate::run_options("combined-damage", 15);
     let outcome = BACKUP.run(70_009_554, &options, Recorder::default()).expect("it was drawn");
+    assert_eq!(outcome.violation, None);
+}
+
+/// A swap fails, and its reply needs a damaged value. A change of what seeds draw makes this an
+/// ordinary seed.
+#[test]
+fn a_damaged_reply_stops_no_member() {
+    let options = crate::run_options("all", 15);
+    let outcome = PBFT.run(70_002_150, &options, Recorder::default()).expect("it was drawn");
     assert_eq!(outcome.violation, None);
 }
 

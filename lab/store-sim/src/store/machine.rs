@@ -8,9 +8,10 @@ use bytes::Bytes;
 use synod_core::repair::{BatchData, LogNeed};
 use synod_core::{
     Audience, Command, Index, Level, Machine, Merging, NodeId, Order, ReadJob, SnapshotRef, Stamp,
-    Time, Tuning, Vector,
+    Time, Tuning, Vector, Wire as _,
 };
-use synod_kv::op::RangeRequest;
+use synod_kv::op::{Op, RangeRequest};
+use synod_kv::operands::Operands;
 use synod_kv::snapshot::{FrozenStore, State};
 use synod_kv::values::{Files, Options};
 use synod_kv::{OpError, Store, linked};
@@ -154,6 +155,13 @@ impl SimulatedStore {
         self.store.values().has_damage() || self.store.values().awaits_snapshot()
     }
 
+    /// Whether the values on which the command's effect depends can be read.
+    fn has_operands(&self, command: &Command) -> bool {
+        let operands =
+            Op::decode_all(command.payload.clone()).ok().and_then(|op| Operands::of(&op));
+        operands.is_none_or(|operands| operands.warm(self.store.view()).is_ok())
+    }
+
     /// Whether any key is attached to this lease.
     pub(super) fn holds_keys_of(&self, lease: i64) -> bool {
         self.pairs().iter().any(|(_, pair)| pair.lease == lease)
@@ -225,7 +233,8 @@ impl Machine for SimulatedStore {
             self.exceeded_quota = quotas::exceeded(&self.store, &keys_before);
         }
         // A server reads such a reply on another thread, so only the client notices the damage.
-        if reply.revision > revision && Store::is_unreadable(&reply) {
+        if Store::is_unreadable(&reply) && (reply.revision > revision || self.has_operands(command))
+        {
             return Said { revision: reply.revision, answer: Answer::Unreported };
         }
         reply.into()
