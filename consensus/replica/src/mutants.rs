@@ -55,4 +55,6 @@ synod_core::thread_mutants! {
     RepairKeepsOwnCopy,
     /// The damaged primary of an asynchronous pair waits for a failover, which needs its own vote.
     RepairAwaitsFailover,
+    /// A peer's snapshot that arrives after a newer own one keeps the room that the next one needs.
+    KeepsLateSnapshot,
 }

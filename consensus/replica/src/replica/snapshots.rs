@@ -74,8 +74,9 @@ pub(super) struct Snapshots {
     pub(super) transfers: Transfers,
     lagging_peers: LaggingPeers,
     incoming: Incoming,
-    /// The snapshots that peers have sent, and own ones that were refused, by position. A dead
-    /// reference shows that nothing uses the snapshot, for example because the protocol has ignored it.
+    /// The snapshots that peers have sent, and own ones that were refused, by position, until a
+    /// checkpoint deletes their files. A dead reference shows that nothing uses the snapshot, for
+    /// example because the protocol has ignored it.
     received: Vec<(Index, Weak<dyn SnapshotSource>)>,
     /// The number of pieces that the disk has been given and has not finished.
     pub(super) unstaged: usize,
@@ -140,9 +141,15 @@ impl Snapshots {
     pub(super) fn stand_on(&mut self, snapshot: SnapshotRef) {
         self.bases.begun(snapshot.at);
         self.growth.restart(snapshot.at);
-        self.growth.measured(snapshot.bytes);
-        self.newest = Some(snapshot);
         self.is_newest_damaged = false;
+        self.set_newest(snapshot);
+    }
+
+    fn set_newest(&mut self, snapshot: SnapshotRef) {
+        self.growth.measured(snapshot.bytes);
+        // The checkpoint above this snapshot deletes the earlier files.
+        self.received.retain(|(at, _)| *at > snapshot.at);
+        self.newest = Some(snapshot);
     }
 
     /// A transfer could not read its snapshot, or a file that the snapshot names.
@@ -183,8 +190,9 @@ impl Snapshots {
             .map(|(at, _)| *at)
             .collect();
         for (at, _) in self.received.extract_if(.., |(at, _)| !in_use.contains(at)) {
-            let is_after_newest = self.newest.as_ref().is_none_or(|newest| newest.at < at);
-            if is_after_newest && !self.bases.contains(at) {
+            let newest = self.newest.as_ref().map(|newest| newest.at);
+            mutant!(KeepsLateSnapshot => if Some(at) < newest { continue });
+            if newest != Some(at) && !self.bases.contains(at) {
                 io.discard(at);
             }
         }
@@ -336,8 +344,7 @@ impl<M: Machine> Replica<M> {
             self.snapshots.received.push((snapshot.at, Arc::downgrade(&snapshot.source)));
             return;
         }
-        self.snapshots.growth.measured(snapshot.bytes);
-        self.snapshots.newest = Some(snapshot.clone());
+        self.snapshots.set_newest(snapshot.clone());
         self.snapshots.checkpoint_due = true;
         if let Some(tuning) = self.machine.tuning() {
             let obsolete_upto = tuning.obsolete_log();
@@ -374,12 +381,7 @@ impl<M: Machine> Replica<M> {
     ) {
         self.snapshots.unstaged = self.snapshots.unstaged.saturating_sub(1);
         self.snapshots.packets.push((from, Packet::Arrived { transfer }));
-        let newest = self.snapshots.newest.as_ref().map(|newest| newest.at);
-        self.snapshots.received.retain(|(at, source)| {
-            let is_in_use = source.strong_count() > 0;
-            let may_need_discarding = Some(*at) > newest && *at != snapshot.at;
-            is_in_use || may_need_discarding
-        });
+        self.snapshots.received.retain(|(at, old)| *at != snapshot.at || old.strong_count() > 0);
         self.snapshots.received.push((snapshot.at, Arc::downgrade(&snapshot.source)));
         if let Some(message) = self.snapshots.incoming.finish(from, transfer) {
             self.offer_bypass(&message, &snapshot);

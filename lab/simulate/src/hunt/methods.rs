@@ -92,6 +92,7 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("store", "empty-file-frees-space") => scenario!(values::failing_seals),
         ("replica", "notes-snapshot-early") => scenario!(protocols::kill_after_restore),
         ("replica", "skips-last-snapshot") => scenario!(protocols::burst_of_snapshots),
+        ("replica", "keeps-late-snapshot") => scenario!(protocols::late_snapshot),
         ("node", "remembers-hung-disk") => scenario!(protocols::election_after_hang),
         ("node", "overlooks-early-view-change") => scenario!(protocols::early_view_change),
         ("node", "learns-from-accuser") => Method::AimedUnderPbft(&aims::REVERT_AMONG_FOUR),

@@ -1,11 +1,13 @@
 //! Scenarios of single protocols that a script cannot express: load, slow links, and the lies that
 //! a seed draws.
 
+use std::collections::BTreeMap;
+
 use synod_core::{NodeId, Rng};
 use synod_sim::faults::{Fault, FaultKind, Target};
 use synod_sim::swarm::Detection;
 use synod_sim::world::ReadLevel;
-use synod_store_sim::protocols::{CAUSAL, PAXOS, PBFT};
+use synod_store_sim::protocols::{CAUSAL, PAXOS, PBFT, World};
 use synod_store_sim::store::{Ask, Ended};
 
 use super::RunResult;
@@ -170,6 +172,36 @@ pub(crate) fn burst_of_snapshots(seed: u64, mutant: Option<&str>) -> RunResult {
     world.run_for(TIMEOUT * 5);
     let has_caught_up = world.contents(late) == world.contents(others[0]);
     verdict(&world).and(if has_caught_up { Ok(()) } else { Err("termination") })
+}
+
+/// Packets overtake each other, so a replica of Paxos asks for decisions that are on their way. It
+/// gets a snapshot that is older than its own, and has no room for a third one.
+pub(crate) fn late_snapshot(seed: u64, mutant: Option<&str>) -> RunResult {
+    let mut plan = plan(PAXOS, seed, mutant, &[("log_bytes_max", "1")]);
+    plan.snapshot_every = 1;
+    plan.rates.doublings_max = 6;
+    plan.rates.delay_step = MILLISECOND * 10;
+    let (mut world, [proposer, _, member]) = start(PAXOS, seed, plan);
+    let snapshots = |world: &World| {
+        let files = world.disk(member).files().into_iter();
+        files.filter(|(name, _)| name.starts_with("snapshot-")).collect::<BTreeMap<_, _>>()
+    };
+    for _ in 0..100 {
+        write(&mut world, proposer, 4);
+        world.run_for(TIMEOUT);
+        let before = snapshots(&world);
+        if before.len() > 1 {
+            let bytes = before.values().min().expect("there are two");
+            world.disk(member).limit_data_volume(*bytes as u64 / 2);
+            write(&mut world, proposer, 1);
+            world.run_for(TIMEOUT * 5);
+            if snapshots(&world).keys().last() == before.keys().last() {
+                return Err("an ignored snapshot takes no room from the next one");
+            }
+            break;
+        }
+    }
+    verdict(&world)
 }
 
 /// The next primary is gone, and the last write of another member hangs for long before its disk
