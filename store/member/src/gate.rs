@@ -4,6 +4,7 @@
 //! of systemd all wait for this one gate, so none of them says "ready" while clients are kept out.
 
 use std::pin::pin;
+use std::time::Duration;
 
 use synod_front::backend::Backend;
 use synod_net::PeerSecurity;
@@ -13,7 +14,10 @@ use tokio::time::timeout;
 use crate::config::Settings;
 use crate::node::{Handle, corruption, root_user};
 use crate::revisions::DueSkip;
-use crate::second_cluster::listed_peers::ListedPeers;
+
+/// How long a recovered cluster of one waits for its listed peers before it admits clients. Their
+/// machines are usually dead.
+const LISTED_PEERS_WAIT: Duration = Duration::from_millis(500);
 
 /// Admits clients, once the node is open, a recovery is complete, and `--initial-corrupt-check` and
 /// `--root-password` are satisfied. Returns false if the member stops first.
@@ -24,7 +28,7 @@ pub(crate) async fn admit_clients(
     settings: &Settings,
     node: &Handle,
     security: &PeerSecurity,
-    unasked_peers: Option<&ListedPeers>,
+    listed_peers_check: impl Future<Output = Result<(), String>>,
     skip: Option<DueSkip>,
 ) -> Result<bool, String> {
     // Clients have to wait until the state is no older than before the restart.
@@ -34,9 +38,7 @@ pub(crate) async fn admit_clients(
     if let Some(skip) = skip {
         wait_for("a quorum that skips the revisions of the old cluster", skip.perform(node)).await;
     }
-    if let Some(peers) = unasked_peers {
-        peers.check_first(node).await?;
-    }
+    timeout(LISTED_PEERS_WAIT, listed_peers_check).await.unwrap_or(Ok(()))?;
     if settings.upkeep.corruption.at_start {
         let check = corruption::check_first(node, security);
         wait_for("the members' hashes (--initial-corrupt-check)", check).await?;

@@ -8,9 +8,11 @@
 //! (tidy: long because the steps of a start and of a stop are read in their order.)
 
 use std::cell::Cell;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use synod_core::{AnyOptions, AnyRecord, Config, Recovered};
 use synod_engine::{self as engine, Detection, OpenedDirectory, Parts};
@@ -325,9 +327,12 @@ async fn serve(
     // 7. Serve clients, and start the background tasks.
     let unfit = async {
         // A forced start has just waited for its peers.
-        let unasked_peers = (!forces).then_some(&listed_peers);
-        match gate::admit_clients(settings, &node, &security, unasked_peers, skip).await {
+        let check = async { if forces { Ok(()) } else { listed_peers.check_first(&node).await } };
+        let mut check = pin!(check.fuse());
+        match gate::admit_clients(settings, &node, &security, &mut check, skip).await {
             Ok(true) => tokio::select! {
+                // An answer that comes too late for the gate still stops the member that came last.
+                Err(why) = check => why,
                 why = listed_peers.watch(&node) => why,
                 never = announce_readiness(settings, &node, client_port, ready) => never,
             },

@@ -163,6 +163,25 @@ fn of_two_members_that_were_each_restored_alone_one_stops() {
     assert!(stopped.log().contains(SERVES_ANOTHER), "{}", stopped.log());
 }
 
+/// The first member answers after the second one has admitted clients. The second one stops.
+#[test]
+fn a_late_answer_stops_the_member_that_was_restored_last() {
+    let cluster = Cluster::start_in(Profile::Loopback, 2, &[]);
+    let file = cluster.save_snapshot();
+    cluster.members.iter().for_each(|member| restore(member, &file, &[]));
+    let first = &cluster.members[0];
+    let second = &cluster.members[1];
+    cluster.revive(0);
+    put(&cluster, 0, "first");
+    first.pause();
+    second.start();
+    put(&cluster, 1, "second");
+    first.resume();
+    assert!(!second.await_exit().success());
+    assert!(second.log().contains(SERVES_ANOTHER), "{}", second.log());
+    holds(&cluster, 0, "first");
+}
+
 /// Where answers come at once, only the first of them serves. The restore command in their logs
 /// makes one cluster of them.
 #[test]

@@ -13,7 +13,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use futures_util::stream::{FuturesUnordered, StreamExt as _, TryStreamExt as _};
 use synod_engine::joining::remote::{self, Occupant};
 use synod_front::backend::{Backend, MemberInfo};
 use synod_net::{Address, PeerSecurity};
@@ -30,9 +30,6 @@ const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The pause between two requests of a recovered cluster of one, which acknowledges writes meanwhile.
 const PAUSE_ALONE: Duration = Duration::from_secs(1);
-/// How long a recovered cluster of one waits for answers before it admits clients. The listed
-/// machines are usually dead.
-const FIRST_ROUND_MAX: Duration = Duration::from_millis(500);
 /// A conflict that lasts is counted again after this time, because the alert looks only at the last
 /// hour.
 const REPORT_INTERVAL: Duration = Duration::from_secs(600);
@@ -41,9 +38,6 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(600);
 struct ListedPeer {
     name: String,
     urls: Vec<Address>,
-    reported_at: Option<Instant>,
-    /// Whether it served another cluster when it was last asked.
-    was_rival: bool,
 }
 
 /// Asks the listed members whether they serve another cluster.
@@ -65,12 +59,7 @@ impl ListedPeers {
         let mut peers = Vec::new();
         for (name, urls) in &settings.founding.cluster.members {
             if *name != settings.name {
-                peers.push(ListedPeer {
-                    name: name.clone(),
-                    urls: urls.clone(),
-                    reported_at: None,
-                    was_rival: false,
-                });
+                peers.push(ListedPeer { name: name.clone(), urls: urls.clone() });
             }
         }
         let remedy = format!(
@@ -98,8 +87,8 @@ impl ListedPeers {
         )
     }
 
-    /// Asks the listed members once, before clients are admitted. Of two members that start
-    /// together, at least one finds the other, because each answers before it asks.
+    /// Asks the listed members once, at the start. Of two members that start together, at least one
+    /// finds the other, because each answers before it asks.
     ///
     /// # Errors
     /// If this member must not serve.
@@ -107,46 +96,40 @@ impl ListedPeers {
         if !self.yields(node) {
             return Ok(());
         }
-        let ask = async |peer| {
-            (peer, ListedPeer::serves_another_cluster(peer, node, &self.security).await)
+        let check = async |peer: &ListedPeer| {
+            let is_rival = peer.serves_another_cluster(node, &self.security).await;
+            if is_rival && self.yields(node) { Err(self.refusal(peer)) } else { Ok(()) }
         };
-        let mut answers = FuturesUnordered::from_iter(self.peers.iter().map(ask));
-        let first_rival = async {
-            while let Some((peer, is_rival)) = answers.next().await {
-                if is_rival {
-                    return Err(self.refusal(peer));
-                }
-            }
-            Ok(())
-        };
-        tokio::time::timeout(FIRST_ROUND_MAX, first_rival).await.unwrap_or(Ok(()))
+        FuturesUnordered::from_iter(self.peers.iter().map(check)).try_collect().await
     }
 
     /// Returns only with the reason why this member must stop. It sends nothing while the cluster
     /// has all listed members.
-    pub(crate) async fn watch(mut self, node: &Handle) -> String {
-        if self.peers.is_empty() {
-            return std::future::pending().await;
+    pub(crate) async fn watch(&self, node: &Handle) -> String {
+        // Each peer has its own pace, so a silent one does not delay the questions to the others.
+        let watches = self.peers.iter().map(|peer| self.watch_peer(peer, node));
+        match FuturesUnordered::from_iter(watches).next().await {
+            Some(why) => why,
+            None => std::future::pending().await,
         }
+    }
+
+    async fn watch_peer(&self, peer: &ListedPeer, node: &Handle) -> String {
         let mut pause = FIRST_PAUSE;
+        let mut was_rival = false;
+        let mut reported_at: Option<Instant> = None;
         loop {
             tokio::time::sleep(pause).await;
             let yields = self.yields(node);
             pause = if yields { PAUSE_ALONE } else { PAUSE_MAX.min(pause * 2) };
-            for position in 0..self.peers.len() {
-                let is_rival =
-                    self.peers[position].serves_another_cluster(node, &self.security).await;
-                // A member that is about to refuse its own start answers for a moment too.
-                if is_rival && yields && self.peers[position].was_rival {
-                    return self.refusal(&self.peers[position]);
-                }
-                let peer = &mut self.peers[position];
-                peer.was_rival = is_rival;
-                let is_due = peer.reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL);
-                if !is_rival || !is_due {
-                    continue;
-                }
-                peer.reported_at = Some(Instant::now());
+            let is_rival = peer.serves_another_cluster(node, &self.security).await;
+            // A member that is about to refuse its own start answers for a moment too.
+            if is_rival && was_rival && yields {
+                return self.refusal(peer);
+            }
+            was_rival = is_rival;
+            if is_rival && reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
+                reported_at = Some(Instant::now());
                 node.count_history_conflict();
                 tracing::error!(
                     peer = peer.name,
