@@ -32,7 +32,8 @@ pub(crate) fn failing_seals(seed: u64, mutant: Option<&str>) -> RunResult {
     plan.snapshot_every = 40;
     let (mut world, [leader, follower, _]) = start(RAFT, seed, plan);
     overwrite(&mut world, leader, 0..45);
-    let (before, mut failures) = (world.decided(), 0..300);
+    let before = world.decided();
+    let mut failures = 0..300;
     world.disk(follower).on_call(move |call, name| {
         let fails = call == Call::Write && name.starts_with("values-") && failures.next().is_some();
         if fails { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }
@@ -139,7 +140,8 @@ pub(crate) fn transfer_beside_replaced_files(seed: u64, _: Option<&str>) -> RunR
 
 fn puts(seed: u64) -> impl Iterator<Item = Op> {
     (1..=COUNT).map(move |main| {
-        let (key, value) = (main.to_string().into(), value(seed, main).into());
+        let key = main.to_string().into();
+        let value = value(seed, main).into();
         Op::Put(Put { key, value, ..Put::default() })
     })
 }
@@ -205,7 +207,8 @@ pub(crate) fn repair_within_the_reserve(seed: u64, _: Option<&str>) -> RunResult
 /// A volume is full while its first damaged file is repaired, and has room for the later ones.
 /// Until the first one's values are written, the log may have the member's only copy.
 pub(crate) fn room_returns_during_repair(seed: u64, _: Option<&str>) -> RunResult {
-    let (disk, peer) = (SimDisk::new(seed), filled_store(seed, &SimDisk::new(seed)));
+    let disk = SimDisk::new(seed);
+    let peer = filled_store(seed, &SimDisk::new(seed));
     let mut store = filled_store(seed, &disk);
     damage(&disk, store.values(), 7);
     disk.limit_data_volume(0);

@@ -20,11 +20,21 @@ use std::time::Duration;
 
 use synod_sim::faults::FaultSet;
 use synod_sim::swarm::RunOptions;
+use synod_sim::trace::Recorder;
+use synod_store_sim::protocols::Simulator;
 
 /// The options of a run with these faults for so many simulated seconds.
 fn run_options(faults: &str, seconds: u64) -> RunOptions {
     let faults = FaultSet::parse(faults).expect("the faults exist");
     RunOptions { faults, safety: Duration::from_secs(seconds), ..RunOptions::default() }
+}
+
+/// Runs a seed that has a rare constellation. A change of what seeds draw makes it an ordinary seed.
+#[track_caller]
+fn assert_seed_passes(sim: &Simulator, seed: u64, faults: &str, seconds: u64) {
+    let options = run_options(faults, seconds);
+    let outcome = sim.run(seed, &options, Recorder::default()).expect("it was drawn");
+    assert_eq!(outcome.violation, None);
 }
 
 /// Whether tests run all their cases, as in the gate of `just prove`, which sets `SYNOD_FULL`.

@@ -113,11 +113,8 @@ fn the_operator_never_adds_a_removed_member_again() {
     assert_eq!(world.judge().violation, None);
 }
 
-/// A client misses a lost write, which returns when its primary takes over again. A change of what
-/// seeds draw makes this an ordinary seed.
+/// A client misses a lost write, which returns when its primary takes over again.
 #[test]
 fn a_lost_write_may_return() {
-    let options = crate::run_options("all", 15);
-    let outcome = BACKUP.run(70_008_390, &options, Recorder::default()).expect("it was drawn");
-    assert_eq!(outcome.violation, None);
+    crate::assert_seed_passes(BACKUP, 70_008_390, "all", 15);
 }

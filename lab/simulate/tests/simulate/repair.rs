@@ -182,48 +182,35 @@ fn rare_combinations_heal() {
 }
 
 /// A repair replaces the log as soon as the disk has room, and then fails to write the outline. The
-/// next start finds the new, shorter log. A change of what seeds draw makes this an ordinary seed.
+/// next start finds the new, shorter log.
 #[test]
 fn a_failed_step_may_have_replaced_the_log() {
-    let options = crate::run_options("all", 15);
-    let outcome = MULTIPAXOS.run(70_008_967, &options, Recorder::default()).expect("it was drawn");
-    assert_eq!(outcome.violation, None);
+    crate::assert_seed_passes(MULTIPAXOS, 70_008_967, "all", 15);
 }
 
 /// On a nearly full volume, other files need room for their last copies before a snapshot can free
-/// the first one. A change of what seeds draw makes this an ordinary seed.
+/// the first one.
 #[test]
 fn a_repair_keeps_the_reserve_for_the_last_copies() {
-    let options = crate::run_options("combined-damage", 15);
-    let outcome = BACKUP.run(70_009_554, &options, Recorder::default()).expect("it was drawn");
-    assert_eq!(outcome.violation, None);
+    crate::assert_seed_passes(BACKUP, 70_009_554, "combined-damage", 15);
 }
 
-/// A swap fails, and its reply needs a damaged value. A change of what seeds draw makes this an
-/// ordinary seed.
+/// A swap fails, and its reply needs a damaged value.
 #[test]
 fn a_damaged_reply_stops_no_member() {
-    let options = crate::run_options("all", 15);
-    let outcome = PBFT.run(70_002_150, &options, Recorder::default()).expect("it was drawn");
-    assert_eq!(outcome.violation, None);
+    crate::assert_seed_passes(PBFT, 70_002_150, "all", 15);
 }
 
-/// A leader that cannot send its state keeps its entries for the peers that lag. A change of what
-/// seeds draw makes this an ordinary seed.
+/// A leader that cannot send its state keeps its entries for the peers that lag.
 #[test]
 fn a_damaged_leader_keeps_its_log() {
-    let options = crate::run_options("combined-damage", 2);
-    let outcome = MULTIPAXOS.run(75_002_248, &options, Recorder::default()).expect("it was drawn");
-    assert_eq!(outcome.violation, None);
+    crate::assert_seed_passes(MULTIPAXOS, 75_002_248, "combined-damage", 2);
 }
 
-/// After a long load, a full volume has no room to spare for the compacted versions in memory. A
-/// change of what seeds draw makes this an ordinary seed.
+/// After a long load, a full volume has no room to spare for the compacted versions in memory.
 #[test]
 fn compacted_versions_take_no_room_from_a_repair() {
-    let options = crate::run_options("combined-damage", 15);
-    let outcome = RAFT.run(60_001_433, &options, Recorder::default()).expect("it was drawn");
-    assert_eq!(outcome.violation, None);
+    crate::assert_seed_passes(RAFT, 60_001_433, "combined-damage", 15);
 }
 
 /// A lone member does not stop if only the reply of a write needs a damaged value.
