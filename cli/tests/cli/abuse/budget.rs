@@ -9,6 +9,7 @@ use serde_json::json;
 use synod_api::Method;
 use synod_core::Rng;
 
+use super::take_turn;
 use crate::common::grpc::{call_all, field};
 use crate::common::load::StopOnDrop;
 use crate::common::memory_limit::start_within;
@@ -63,6 +64,7 @@ fn stalled_json_clients_make_room() {
 /// the three would fill the limit. Every client gets all its data.
 #[test]
 fn a_leader_stays_within_its_limit() {
+    let _turn = take_turn();
     // It needs user and mount namespaces too.
     if !has_slow_profile() {
         return;

@@ -6,12 +6,15 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
+use prost::Message;
 use rustix::process::{Resource, getrlimit};
 use serde_json::json;
+use synod_api::etcdserverpb::WatchResponse;
 use synod_http2::frame::{flag, kind, put_ping, put_window_update};
 use synod_http2::hpack::Decoder;
 
 use super::good::{Good, Victim};
+use super::take_turn;
 use super::wire::{Came, Wire, put_call, put_message};
 use crate::common::grpc::field;
 use crate::common::{base64, eventually, number, until};
@@ -80,6 +83,7 @@ fn connect_crowd(port: u16, count: usize) -> Vec<Wire> {
 /// Ten thousand open connections, each of which has been served, a thousand of them with a watch.
 #[test]
 fn ten_thousand_connections() {
+    let _turn = take_turn();
     let count = connections_allowed();
     let victim = Victim::start();
     let before = victim.peak();
@@ -112,6 +116,7 @@ fn ten_thousand_connections() {
 #[test]
 fn watchers_that_never_read() {
     const EVENTS: usize = 400;
+    let _turn = take_turn();
     let victim = Victim::start();
     let before = victim.peak();
     let good = Good::at(victim.port);
@@ -151,7 +156,7 @@ fn hear_all(wire: &mut Wire, events: usize) {
     put_window_update(&mut out, 0, WIDE);
     put_window_update(&mut out, 1, WIDE);
     assert!(wire.send(&out));
-    let (mut held, mut next) = (Vec::new(), 0);
+    let (mut held, mut next) = (BytesMut::new(), 0);
     while next < events {
         let came = wire.next().expect("the watch goes on");
         if came.head.kind != kind::DATA {
@@ -163,19 +168,11 @@ fn hear_all(wire: &mut Wire, events: usize) {
             if held.len() < 5 + length {
                 break;
             }
-            let message: Vec<u8> = held.drain(..5 + length).skip(5).collect();
-            // An event contains the key as it was put.
-            for at in 0..message.len().saturating_sub(8) {
-                if message[at..].starts_with(b"w/")
-                    && message[at + 2..at + 8].iter().all(u8::is_ascii_digit)
-                {
-                    assert_eq!(
-                        message[at + 2..at + 8],
-                        *format!("{next:06}").as_bytes(),
-                        "in order, and each once"
-                    );
-                    next += 1;
-                }
+            let message = held.split_to(5 + length).freeze().slice(5..);
+            for event in WatchResponse::decode(message).expect("a response").events {
+                let key = event.kv.expect("a pair").key;
+                assert_eq!(key, format!("w/{next:06}"), "in order, and each once");
+                next += 1;
             }
         }
     }
@@ -187,6 +184,7 @@ fn hear_all(wire: &mut Wire, events: usize) {
 #[test]
 fn a_hundred_full_ranges() {
     const KEYS: usize = 50_000;
+    let _turn = take_turn();
     let victim = Victim::start();
     let value = base64("v".repeat(256));
     let mut client = victim.client();
@@ -268,6 +266,7 @@ fn excess_writes_are_refused() {
     const OPS: u8 = 64;
     // Each client goes on until a call is refused; this many are never needed.
     const CALLS_MAX: usize = 20_000;
+    let _turn = take_turn();
     let is_refused = Arc::new(AtomicBool::new(false));
     let put = |key: &[u8]| field(2, &field(2, &[field(1, key), field(2, b"v")].concat()));
     let same: Arc<[u8]> = (1..OPS).flat_map(|key| put(&[key])).collect();

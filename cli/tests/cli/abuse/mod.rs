@@ -17,3 +17,13 @@ mod secrets;
 mod single;
 mod unread;
 mod wire;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Lets the tests that keep all cores busy run one at a time. A member builds large responses on
+/// threads of low priority. Beside several such tests, these threads get so little CPU time that
+/// the clients time out.
+fn take_turn() -> MutexGuard<'static, ()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    TURN.lock().unwrap_or_else(PoisonError::into_inner)
+}
