@@ -63,7 +63,9 @@ FAULTS = {"kill": "is killed", "pause": "is paused", "disk": "has a hanging disk
 def ratio(ours: list[float], theirs: list[float]) -> str:
     if not ours or not theirs or not median(theirs):
         return "-"
-    return rounded(median(ours) / median(theirs))
+    text = rounded(median(ours) / median(theirs))
+    # Two decimals show a small ratio as zero.
+    return "< 0.01" if text == "0.00" else text
 
 
 class Figures:
@@ -186,11 +188,7 @@ class Figures:
         }
         rows = [["median (range) of all runs", *STORES, "ratio", "runs"]]
         for title, (ours, theirs) in values.items():
-            share = ratio(ours, theirs)
-            # Two decimals show a small ratio as zero.
-            if share == "0.00":
-                share = "< 0.01"
-            rows.append([title, figure(ours), figure(theirs), share, str(len(ours))])
+            rows.append([title, figure(ours), figure(theirs), ratio(ours, theirs), str(len(ours))])
         return rows
 
     def build_minutes(self, part: str, step: str) -> str:
