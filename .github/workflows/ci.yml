@@ -44,3 +44,4 @@ jobs:
       # The cache keeps only Cargo's files, so the tools of an earlier run would be incomplete.
       - run: rm -rf target/tools
       - run: .ci/run
+      - run: .ci/macos
