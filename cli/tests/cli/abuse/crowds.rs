@@ -156,7 +156,8 @@ fn hear_all(wire: &mut Wire, events: usize) {
     put_window_update(&mut out, 0, WIDE);
     put_window_update(&mut out, 1, WIDE);
     assert!(wire.send(&out));
-    let (mut held, mut next) = (BytesMut::new(), 0);
+    let mut held = BytesMut::new();
+    let mut next = 0;
     while next < events {
         let came = wire.next().expect("the watch goes on");
         if came.head.kind != kind::DATA {

@@ -136,7 +136,7 @@ fn common_mistakes_get_a_hint_and_the_help_begins_with_the_tour() {
 #[test]
 fn only_a_development_build_warns_of_itself() {
     let (shell, greeting) = demo("");
-    // On a busy machine no put may finish in this time, and the benchmark then fails.
+    // The benchmark fails if no put finishes in this time, which happens on a busy machine.
     let benchmark = shell.run("synod bench load put --warmup=0.1 --seconds=0.4 2>&1 || true");
     let log = Cluster::start(1, &[]).members[0].log();
     for output in [greeting.join("\n"), benchmark, log] {
