@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use x509_parser::prelude::{GeneralName, NameConstraints, X509Certificate};
 
 use crate::refusal::Refusal;
-use crate::x509::{refuse, uri_host};
+use crate::x509::{address, refuse, uri_host};
 
 /// Checks the alternative names of the certificate at `depth` in a path against the constraints of
 /// all CAs above it. The leaf has depth 0.
@@ -58,10 +58,10 @@ fn is_valid_constraint(base: &GeneralName<'_>) -> bool {
         GeneralName::IPAddress(bytes) => {
             // An IPv4 or IPv6 address is followed by its mask, in which all ones must precede all
             // zeros.
-            let mask = &bytes[bytes.len() / 2..];
+            let (network, mask) = bytes.split_at(bytes.len() / 2);
             let bit_is_zero =
                 mask.iter().flat_map(|byte| (0..8).map(move |bit| byte & (0x80 >> bit) == 0));
-            matches!(bytes.len(), 8 | 32) && bit_is_zero.is_sorted()
+            address(network).is_some() && network.len() == mask.len() && bit_is_zero.is_sorted()
         }
         GeneralName::Invalid(..) => false,
         _ => true,
@@ -101,4 +101,21 @@ fn is_within(domain: &str, parent: &str) -> bool {
     let parent = parent.to_ascii_lowercase();
     parent.is_empty()
         || format!(".{}", domain.to_ascii_lowercase()).ends_with(&format!(".{parent}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv6Addr;
+
+    use super::*;
+
+    #[test]
+    fn an_ipv4_network_in_the_form_of_ipv6_is_malformed() {
+        let is_valid = |network: &str| {
+            let bytes = [network.parse::<Ipv6Addr>().unwrap().octets(), [0xff; 16]].concat();
+            is_valid_constraint(&GeneralName::IPAddress(&bytes))
+        };
+        assert!(is_valid("2001:db8::1"));
+        assert!(!is_valid("::ffff:192.0.2.1"));
+    }
 }

@@ -24,13 +24,7 @@ pub(crate) fn hosts(certificate: &CertificateDer<'_>) -> (Vec<String>, Vec<IpAdd
     for name in listed.iter().flat_map(|listed| &listed.value.general_names) {
         match name {
             GeneralName::DNSName(name) => names.push((*name).to_owned()),
-            GeneralName::IPAddress(bytes) => {
-                if let Ok(v4) = <[u8; 4]>::try_from(*bytes) {
-                    addresses.push(IpAddr::from(v4));
-                } else if let Ok(v6) = <[u8; 16]>::try_from(*bytes) {
-                    addresses.push(IpAddr::from(v6).to_canonical());
-                }
-            }
+            GeneralName::IPAddress(bytes) => addresses.extend(x509::address(bytes)),
             _ => {}
         }
     }

@@ -81,7 +81,7 @@ fn is_malformed(extension: &X509Extension<'_>) -> bool {
             listed.general_names.iter().any(|name| match name {
                 GeneralName::DNSName(text) | GeneralName::RFC822Name(text) => !text.is_ascii(),
                 GeneralName::URI(text) => !is_uri(text),
-                GeneralName::IPAddress(bytes) => !matches!(bytes.len(), 4 | 16),
+                GeneralName::IPAddress(bytes) => x509::address(bytes).is_none(),
                 GeneralName::Invalid(..) => true,
                 _ => false,
             })

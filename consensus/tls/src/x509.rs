@@ -1,5 +1,7 @@
 //! Reading an X.509 certificate, and naming it in a refusal.
 
+use std::net::{IpAddr, Ipv6Addr};
+
 use x509_parser::asn1_rs::Tag;
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate};
 
@@ -48,6 +50,16 @@ pub(crate) fn text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
         }
         _ => None,
     }
+}
+
+/// Reads an IP address; `None` if it is malformed. That includes an IPv4 address in the form of
+/// IPv6, because a name constraint in one form does not apply to the other.
+pub(crate) fn address(bytes: &[u8]) -> Option<IpAddr> {
+    if let Ok(v4) = <[u8; 4]>::try_from(bytes) {
+        return Some(v4.into());
+    }
+    let v6 = Ipv6Addr::from_octets(bytes.try_into().ok()?);
+    v6.to_ipv4_mapped().is_none().then_some(v6.into())
 }
 
 /// The host of a URI, without user and port.
