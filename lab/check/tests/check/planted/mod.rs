@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use plant::Setting;
 use synod_check::budget::Budget;
 use synod_check::explain::words;
-use synod_check::history::{History, is_transactional};
+use synod_check::history::{History, Operation, is_transactional};
 use synod_check::verdict::Property;
 use synod_check::{Wanted, check};
 use verifier::{Explanation, verify};
@@ -113,17 +113,11 @@ fn every_planted_anomaly_is_named_and_every_explanation_is_verified() {
 /// The planted anomaly is the only one: without it the same workloads are linearizable.
 #[test]
 fn the_generated_stores_are_correct() {
-    let count = histories() / 4;
-    let mut unknown = Vec::new();
-    for seed in 0..count {
-        let report = check(&plant::correct(seed), Wanted::All, &Budget::default());
-        match report.decided(Property::Linearizable) {
-            Some(holds) => assert!(holds, "seed {seed}"),
-            None => unknown.push(seed),
-        }
+    for seed in 0..histories() / 4 {
+        let history = plant::correct(seed);
+        let report = check(&history, Wanted::All, &Budget::default());
+        // A history in which nothing succeeded proves nothing, so it gets no verdict.
+        let expected = history.operations.iter().any(Operation::is_ok).then_some(true);
+        assert_eq!(report.decided(Property::Linearizable), expected, "seed {seed}");
     }
-    println!("{count} correct histories, {} of them undecided", unknown.len());
-    // Deciding linearizability is NP-complete and the search has a budget, so one history in a
-    // thousand may stay undecided.
-    assert!(unknown.len() as u64 <= count / 1000, "undecided seeds: {unknown:?}");
 }

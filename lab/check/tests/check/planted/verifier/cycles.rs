@@ -200,11 +200,16 @@ pub(super) fn verify(case: &Case<'_>, story: &str, anomaly: Anomaly) -> Result<A
     // A true anomaly violates the level that forbids it, so brute force must confirm that. A
     // sentence with the second note assumes one order of versions, and another order may give
     // another anomaly. That confirmation is then not required.
-    let implies_level = |level| as_written.is_some() || case.violates(level) == Some(true);
-    let cycle = readings
-        .iter()
-        .find(|cycle| meets_definition(case, cycle, anomaly, implies_level))
-        .ok_or(Rejected::WrongName)?;
+    let named_cycle = |if_too_large: bool| {
+        let implies_level =
+            |level| as_written.is_some() || case.violates(level).unwrap_or(if_too_large);
+        readings.iter().find(|cycle| meets_definition(case, cycle, anomaly, implies_level))
+    };
+    // A cycle that is too long for brute force is neither accepted nor called wrong.
+    let cycle = named_cycle(false).ok_or_else(|| match named_cycle(true) {
+        Some(_) => Rejected::Unsupported,
+        None => Rejected::WrongName,
+    })?;
     Ok(Accepted { anomaly: anomaly.name(), accused: cycle.iter().map(|step| step.from).collect() })
 }
 
